@@ -328,6 +328,9 @@ impl Agent {
             SessionEvent::VolumesToRemove(names) => {
                 self.engine.volumes_to_remove.send_replace(names);
             }
+            SessionEvent::VolumesInUse(names) => {
+                send_if_new(&self.engine.volumes_in_use, Some(names));
+            }
             SessionEvent::Replications(_) if self.leaving.is_some() => {}
             SessionEvent::Replications(orders) => self.set_replications(orders),
             SessionEvent::Lease(heartbeat_sent) => self.renew_leases(heartbeat_sent),

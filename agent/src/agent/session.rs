@@ -62,6 +62,8 @@ pub(crate) enum SessionEvent {
     Assignments(AssignmentSet),
     /// All volumes that this node must remove.
     VolumesToRemove(BTreeSet<String>),
+    /// All volumes on this node that services have.
+    VolumesInUse(BTreeSet<String>),
     /// All replications in which this node takes part.
     Replications(Vec<ReplicationOrder>),
     /// Renews the leases of all tasks, counted from when this heartbeat was sent.

@@ -88,6 +88,8 @@ pub(crate) struct EngineWatchHandle {
     pub(crate) events: mpsc::Receiver<EngineWatchEvent>,
     pub(crate) requests: mpsc::Sender<EngineRequest>,
     pub(crate) volumes_to_remove: watch::Sender<BTreeSet<String>>,
+    /// The volumes on this node that services have, and that no prune may delete.
+    pub(crate) volumes_in_use: watch::Sender<Option<BTreeSet<String>>>,
     /// Why the engine has failed. It is empty if the engine answers.
     pub(crate) health: watch::Receiver<String>,
     /// The overload that the operations on containers show.
@@ -120,6 +122,7 @@ struct EngineWatch {
     events: mpsc::Sender<EngineWatchEvent>,
     requests: mpsc::Receiver<EngineRequest>,
     volumes_to_remove: watch::Receiver<BTreeSet<String>>,
+    volumes_in_use: watch::Receiver<Option<BTreeSet<String>>>,
     has_empty_volume: bool,
     /// Until then, a task that has just started may fill its volume at any moment.
     first_files_until: Instant,
@@ -155,6 +158,10 @@ pub(crate) fn start(
     let (node_report, received_report) = watch::channel(None);
     let (other_writers, received_writers) = watch::channel(Vec::new());
     let (paused_tasks, received_paused) = watch::channel(BTreeSet::new());
+    let volumes_in_use = match containers.docker() {
+        Some(docker) => docker.volumes_in_use.clone(),
+        None => watch::Sender::default(),
+    };
 
     let watch = EngineWatch {
         containers,
@@ -162,6 +169,7 @@ pub(crate) fn start(
         events,
         requests: received_requests,
         volumes_to_remove: received_volumes,
+        volumes_in_use: volumes_in_use.subscribe(),
         has_empty_volume: false,
         first_files_until: Instant::now(),
         clock: Clock::start(),
@@ -186,6 +194,7 @@ pub(crate) fn start(
         events: received_events,
         requests,
         volumes_to_remove,
+        volumes_in_use,
         health,
         slow_operations,
         overload: received_overload,
@@ -349,6 +358,9 @@ impl EngineWatch {
                 () = sleep_until(check_at) => self.check(),
                 Ok(()) = self.slow_operations.changed() => self.publish_health(),
                 Ok(()) = self.volumes_to_remove.changed() => {
+                    self.schedule.request(EngineQuery::Volumes, Instant::now());
+                }
+                Ok(()) = self.volumes_in_use.changed() => {
                     self.schedule.request(EngineQuery::Volumes, Instant::now());
                 }
                 () = self.own_images.report_requested() => {
@@ -622,7 +634,13 @@ async fn run_query(
         EngineQuery::List => Done::Listed(containers.list(owner).await?),
         EngineQuery::Describe => Done::Described(Box::new(containers.describe().await?)),
         EngineQuery::Images => Done::Images(containers.images().await?),
-        EngineQuery::Volumes => Done::Volumes(remaining_volumes(containers, to_remove).await?),
+        EngineQuery::Volumes => {
+            let volumes = remaining_volumes(containers, to_remove).await?;
+            if let Some(docker) = containers.docker() {
+                Box::pin(docker.protect_volumes_in_use()).await?;
+            }
+            Done::Volumes(volumes)
+        }
         EngineQuery::OtherWriters => {
             Done::OtherWriters(other_writers(containers, owner.node).await?)
         }

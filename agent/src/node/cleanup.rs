@@ -4,7 +4,8 @@
 //! It finds everything in the engine, the kernel and the run directory, so it needs neither an
 //! agent nor a manager. A step that fails does not prevent the others, and reports what is left.
 
-use crate::engine::{EngineError, docker::Docker, host};
+use crate::engine::docker::{Docker, LinkError};
+use crate::engine::{EngineError, host};
 use crate::{agent::configs, agent::task_io, docker_sockets, network, watchdog};
 use overlay::KernelError;
 use std::collections::BTreeSet;
@@ -38,6 +39,8 @@ pub(super) enum Leftover {
          `docker network rm {name}`"
     )]
     Network { name: String, source: EngineError },
+    #[error(transparent)]
+    Volume(LinkError),
     #[error("network devices, routes or firewall rules are left until the next reboot: {0}")]
     InKernel(KernelError),
     #[error(transparent)]
@@ -90,6 +93,10 @@ impl Cleanup {
 
     async fn clear_engine(&mut self, docker: &Docker) -> Result<(), EngineError> {
         docker.remove_all_containers().await?;
+
+        let errors = docker.unlink_all_volumes().await?;
+        self.leftovers
+            .extend(errors.into_iter().map(Leftover::Volume));
 
         for name in docker.all_networks().await? {
             match docker.remove_network(&name).await {

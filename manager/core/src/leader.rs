@@ -19,6 +19,7 @@ mod pending_reports;
 mod proposal;
 mod scaled_services;
 mod sessions;
+mod volumes_in_use;
 
 pub use network_faults::Uplink;
 pub use pending_reports::ReportedNodeState;

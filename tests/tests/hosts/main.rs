@@ -16,6 +16,7 @@ mod daily_loop;
 mod dashboard;
 mod disk;
 mod docker_client;
+mod docker_habits;
 mod docker_socket;
 mod doctor;
 mod domains;

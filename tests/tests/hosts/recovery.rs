@@ -20,7 +20,8 @@ fn deploy(lab: &Lab) {
 /// Like a new SD card, but with the images.
 pub(super) fn wipe(lab: &Lab, host: &Host) {
     host.kill_daemon(Signal::SIGKILL);
-    let script = "rm -rf /var/lib/skep /var/lib/app; docker rm -f $(docker ps -aq)
+    let script = "rm -rf /var/lib/skep /var/lib/app /var/lib/docker/skep-volumes
+        docker rm -f $(docker ps -aq)
         docker network prune -f; docker volume ls -q | xargs -r docker volume rm";
     host.run(&["sh", "-c", script]).ok();
     lab.power_off(host.index());

@@ -5,8 +5,9 @@ use tests::hosts::Lab;
 
 const MOUNT: &str = "cd /var/lib/data; mkdir -p disk usb; mount --bind disk usb";
 const ADD_TO_FSTAB: &str = "echo 'LABEL=data /var/lib/data/usb ext4 nofail' >>/etc/fstab";
-/// Newer engines remove named volumes only with `-a`, which older ones do not have.
-const PRUNE: &str = "docker system prune -f; docker volume prune -af || docker volume prune -f";
+/// `docker volume prune` would spare the volumes of skep.
+const PRUNE: &str =
+    "docker system prune -f; docker volume rm $(docker volume ls -qf dangling=true)";
 
 fn deploy(lab: &Lab, folder: &str) {
     let compose = format!(

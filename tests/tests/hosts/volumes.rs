@@ -174,7 +174,7 @@ fn volumes_can_be_listed_and_removed() {
     let refused = manager.skep(&["volume", "rm", DATA]);
     assert!(refused.refused().contains("in use by survey_db"));
 
-    // A user deletes the volume with `docker`. skep must not start the database with an empty one.
+    // A user deletes the volume by force. skep must not start the database with an empty one.
     let container = containers(lab.host(3), DB)
         .pop()
         .expect("the database runs here");
@@ -192,7 +192,9 @@ fn volumes_can_be_listed_and_removed() {
         containers(lab.host(3), DB).is_empty()
     });
     lab.host(3).docker(&["rm", "-f", &container]).ok();
-    lab.host(3).docker(&["volume", "rm", DATA]).ok();
+    lab.host(3).docker(&["volume", "rm", DATA]).refused();
+    let delete = format!("rm -r /var/lib/docker/skep-volumes/{DATA}; docker volume rm {DATA}");
+    lab.host(3).shell(&delete).ok();
     let nodes = || text(&rows(manager, &["volume", "ls"])[0], "Nodes").to_owned();
     lab.wait_for("the volume is reported as lost", WAIT_LIMIT, || {
         nodes() == "rasp3 (lost)"

@@ -492,6 +492,9 @@ impl Session {
             Of::RemoveVolumes(volumes) => {
                 SessionEvent::VolumesToRemove(volumes.words.into_iter().collect())
             }
+            Of::VolumesInUse(volumes) => {
+                SessionEvent::VolumesInUse(volumes.words.into_iter().collect())
+            }
             Of::Replications(orders) => SessionEvent::Replications(orders.try_into()?),
             Of::LeaseVersion(version) => SessionEvent::LeaseVersion(Version(version)),
             Of::InspectPaths(paths) => {

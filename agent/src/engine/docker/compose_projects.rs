@@ -86,6 +86,7 @@ impl Docker {
     /// Stops the containers for good. They must be sorted by level. It can be repeated.
     pub(crate) async fn stop_replaced(&self, containers: &[ReplacedContainer]) -> EngineResult {
         let client = self.client().await?;
+        Box::pin(self.protect_volumes_in_use()).await?;
 
         for container in containers {
             let update = client.update_container(&container.name, with_policy(RESTART_NEVER));

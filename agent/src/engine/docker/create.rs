@@ -1,12 +1,14 @@
-//! Creates a container, and before that the missing folders that it mounts.
+//! Creates a container, and before that the missing volumes and folders that it mounts.
 
 use super::error::{Context, operation_failure};
 use super::health_checks::{StartIntervals, health_config};
 use super::{bridge_networks, convert, engine_unreachable, look_into};
 use crate::engine::mount_namespace::prefer_host_namespace;
-use crate::engine::{NetworkAttachments, OperationResult, Owner, resolv_conf};
+use crate::engine::{
+    EngineError, EngineResult, NetworkAttachments, OperationResult, Owner, resolv_conf,
+};
 use agent_core::container::{ContainerId, OperationFailure};
-use bollard::models::HostConfig;
+use bollard::models::{HostConfig, Volume, VolumeCreateRequest};
 use bollard::query_parameters::{CreateContainerOptionsBuilder, InspectImageOptions};
 use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
@@ -31,6 +33,8 @@ pub(super) async fn create(
 
     Box::pin(check_bound_folders(docker, spec)).await?;
     let filled_volumes = Box::pin(check_volumes(docker, assignment)).await?;
+    let volumes = Box::pin(create_volumes(docker, spec)).await;
+    let volumes = volumes.map_err(volume_failure)?;
 
     for folder in convert::folders_to_create(spec) {
         let create_folder = || std::fs::create_dir_all(&folder);
@@ -71,7 +75,42 @@ pub(super) async fn create(
 
     // A prune may have come in between. From now on, the container keeps its volumes.
     Box::pin(check_volumes(docker, assignment)).await?;
+    for volume in &volumes {
+        docker.protect(volume);
+    }
     Ok(ContainerId(created.id))
+}
+
+/// Returns the named volumes that have no driver or options of their own. The engine would create
+/// the missing ones too, but not protect them from prunes.
+async fn create_volumes(docker: &super::Docker, spec: &ContainerSpec) -> EngineResult<Vec<Volume>> {
+    let mut volumes = Vec::new();
+
+    for mount in &spec.mounts {
+        if let MountSource::Volume(volume) = &mount.source
+            && let Some(name) = &volume.name
+            && matches!(volume.driver.as_deref(), None | Some("local"))
+            && volume.options.is_empty()
+        {
+            let request = VolumeCreateRequest {
+                name: Some(name.clone()),
+                labels: Some(volume.labels.clone().into_iter().collect()),
+                ..Default::default()
+            };
+            volumes.push(match docker.inspect_volume(name).await? {
+                Some(existing) => existing,
+                None => docker.create_protected_volume(request).await?,
+            });
+        }
+    }
+    Ok(volumes)
+}
+
+fn volume_failure(error: EngineError) -> OperationFailure {
+    if let EngineError::Refused { detail } = error {
+        return OperationFailure::Refused { detail };
+    }
+    engine_unreachable(&error)
 }
 
 /// Gives the container a file that also names the agent's DNS server, unless the user mounts one.

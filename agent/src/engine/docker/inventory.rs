@@ -118,10 +118,7 @@ impl Docker {
             ..Default::default()
         };
 
-        let client = self.client().await?;
-        self.quickly(Box::pin(client.create_volume(request)))
-            .await
-            .map(drop)
+        self.create_protected_volume(request).await.map(drop)
     }
 }
 

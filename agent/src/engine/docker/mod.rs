@@ -26,6 +26,7 @@ mod oom;
 mod patience;
 mod probe;
 mod processes;
+mod prune_protection;
 mod pull;
 mod readiness;
 mod removal;
@@ -59,11 +60,12 @@ pub(crate) use image_digests::DigestError;
 pub(crate) use inventory::FreeSpace;
 use patience::Patience;
 pub(crate) use processes::{Attached, Process};
+pub(crate) use prune_protection::LinkError;
 pub(crate) use running_mounts::RunningMount;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{path::Path, sync::Arc, sync::OnceLock, time::Duration};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, mpsc, watch};
 pub(crate) use volume_files::{Writer, look_into};
 
 /// Docker Engine 19.03, the oldest one that supports our requests to create containers.
@@ -100,6 +102,8 @@ pub struct Docker {
     keeps_volumes: Arc<AtomicBool>,
     /// Whether the engine had no limit for logs when it was last described.
     needs_log_limit: Arc<AtomicBool>,
+    /// The volumes on this node that services have. It is `None` until a leader has listed them.
+    pub(crate) volumes_in_use: watch::Sender<Option<BTreeSet<String>>>,
     pub(crate) patience: Patience,
 }
 
@@ -121,6 +125,7 @@ impl Docker {
             node: Arc::default(),
             keeps_volumes: Arc::default(),
             needs_log_limit: Arc::default(),
+            volumes_in_use: watch::Sender::default(),
             patience: Patience::default(),
         }
     }
@@ -325,6 +330,12 @@ impl ContainerEngine for Docker {
     }
 
     async fn remove_volume(&self, name: &str) -> EngineResult {
+        if let Some(volume) = self.inspect_volume(name).await? {
+            prune_protection::unlink(&volume).map_err(|error| EngineError::Refused {
+                detail: error.to_string(),
+            })?;
+        }
+
         let client = self.client().await?;
         let none = None::<bollard::query_parameters::RemoveVolumeOptions>;
         self.quickly(async { allow_missing(client.remove_volume(name, none).await) })

@@ -1,6 +1,7 @@
 //! Where the files of volumes are, and which containers write to them.
 
 use super::convert::{NODE_LABEL, TASK_LABEL};
+use super::prune_protection::{folder_of_volume, is_plain, linked_folder, on_host};
 use super::{Docker, compose_projects, health_checks};
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::mount_points::has_data;
@@ -30,26 +31,30 @@ pub(crate) struct Writer {
 
 impl Docker {
     /// Returns the folder of a named volume, or `None` if the volume does not exist.
+    ///
+    /// The folder may [move](super::prune_protection) when the first service gets the volume, and
+    /// when the last one is removed.
     pub(crate) async fn volume_path(&self, name: &str) -> EngineResult<Option<PathBuf>> {
-        let client = self.client().await?;
-        let inspected = async { unless_missing(client.inspect_volume(name).await) };
-
-        match self.quickly(Box::pin(inspected)).await? {
-            Some(volume) => plain_folder(volume).map(Some),
-            None => Ok(None),
-        }
+        let volume = self.inspect_volume(name).await?;
+        volume.map(plain_folder).transpose()
     }
 
     /// Returns the folder that a named volume binds, if it exists and does so.
     pub(crate) async fn bound_folder_of(&self, name: &str) -> EngineResult<Option<PathBuf>> {
-        let client = self.client().await?;
-        let inspected = async { unless_missing(client.inspect_volume(name).await) };
-
-        let volume = self.quickly(Box::pin(inspected)).await?;
+        let volume = self.inspect_volume(name).await?;
         Ok(volume.as_ref().and_then(folder_bound_by))
     }
 
-    /// Creates a named volume unless it exists, and returns its folder.
+    pub(super) async fn inspect_volume(
+        &self,
+        name: &str,
+    ) -> EngineResult<Option<bollard::models::Volume>> {
+        let client = self.client().await?;
+        let inspected = async { unless_missing(client.inspect_volume(name).await) };
+        self.quickly(Box::pin(inspected)).await
+    }
+
+    /// Creates a named volume unless it exists, protects it from prunes, and returns its folder.
     pub(crate) async fn create_plain_volume(
         &self,
         name: &str,
@@ -63,11 +68,9 @@ impl Docker {
             ..Default::default()
         };
 
-        let client = self.client().await?;
-        plain_folder(
-            self.quickly(Box::pin(client.create_volume(request)))
-                .await?,
-        )
+        let volume = self.create_protected_volume(request).await?;
+        self.protect(&volume);
+        plain_folder(volume)
     }
 
     pub(super) async fn list_writers(&self, node: NodeId) -> EngineResult<Vec<RunningWriter>> {
@@ -157,13 +160,16 @@ impl Docker {
             .collect())
     }
 
-    /// For a volume that binds a folder, a container lists only where the engine mounts that.
-    /// Returns the folder for each such path.
+    /// For a volume that binds a folder or links to one, a container lists only the engine's own
+    /// path. Returns the folder for each such path.
     pub(super) async fn bound_folders(&self) -> EngineResult<BTreeMap<PathBuf, PathBuf>> {
-        let volumes = Box::pin(self.local_volumes()).await?.into_iter();
-        let bound =
-            volumes.filter_map(|it| Some((PathBuf::from(&it.mountpoint), folder_bound_by(&it)?)));
-        Ok(bound.collect())
+        let volumes = Box::pin(self.local_volumes()).await?;
+
+        let with_folder = |volume: &bollard::models::Volume| {
+            let folder = folder_bound_by(volume).or_else(|| linked_folder(volume))?;
+            Some((PathBuf::from(&volume.mountpoint), folder))
+        };
+        Ok(on_host(|| volumes.iter().filter_map(with_folder).collect()))
     }
 }
 
@@ -174,8 +180,8 @@ pub(super) async fn look_into_all(mut volumes: Vec<bollard::models::Volume>) -> 
         .map(|it| (it.name.clone(), NamedVolume::default()));
     let mut all: NamedVolumes = unknown.collect();
 
-    // The files of these are somewhere else, and are mounted only while a container runs.
-    volumes.retain(|it| it.options.is_empty());
+    // The files of the others are somewhere else, and are mounted only while a container runs.
+    volumes.retain(is_plain);
 
     let look = move || -> NamedVolumes {
         let found = volumes
@@ -199,7 +205,8 @@ pub(crate) fn look_into(files: &Path) -> NamedVolume {
 /// An installation replaces the folder with the files, but not the one around it. The engine's own
 /// `CreatedAt` is of no use: in older versions, it changes with the files.
 fn instance_of(files: &Path) -> Option<VolumeInstance> {
-    let status = statx(CWD, files.parent()?, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+    let folder = folder_of_volume(files)?;
+    let status = statx(CWD, folder, AtFlags::empty(), StatxFlags::BTIME).ok()?;
     if !StatxFlags::from_bits_retain(status.stx_mask).contains(StatxFlags::BTIME) {
         return None;
     }
@@ -266,14 +273,16 @@ fn plain_folder(volume: bollard::models::Volume) -> EngineResult<PathBuf> {
     if let Some(folder) = folder_bound_by(&volume) {
         return Ok(folder);
     }
-    if volume.driver != "local" || !volume.options.is_empty() {
+    if !is_plain(&volume) {
         let detail = format!(
             "volume {} has a driver or options, so skep cannot copy it",
             volume.name
         );
         return Err(EngineError::Refused { detail });
     }
-    Ok(PathBuf::from(volume.mountpoint))
+
+    let linked = on_host(|| linked_folder(&volume));
+    Ok(linked.unwrap_or_else(|| PathBuf::from(volume.mountpoint)))
 }
 
 fn folder_bound_by(volume: &bollard::models::Volume) -> Option<PathBuf> {

@@ -7,6 +7,7 @@ use super::Output;
 use super::map_version::{MapChanges, MapVersion};
 use super::outbox::Congestion;
 use super::scaled_services::ScaledServices;
+use super::volumes_in_use::VolumesInUse;
 use crate::leader::assignments::{self, DirtyTask};
 use crate::leader::config_assignments::{self, SentConfigs};
 use crate::leader::network_map::NetworkMapBuilder;
@@ -107,6 +108,8 @@ pub enum AgentCommand {
     // These are all volumes that the node must remove. The leader sends the list whenever it
     // changes.
     RemoveVolumes(BTreeSet<String>),
+    /// All volumes on the node that services have.
+    VolumesInUse(BTreeSet<String>),
     /// All replications in which the node takes part.
     Replications(Vec<ReplicationOrder>),
     /// The node reports what it has at these paths, at once and after each change.
@@ -157,6 +160,8 @@ struct Session {
     sent_map: Arc<MapVersion>,
     sent_lease_version: Option<Version>,
     sent_volume_removals: BTreeSet<String>,
+    /// It is `None` until the first round.
+    sent_volumes_in_use: Option<BTreeSet<String>>,
     /// It is `None` until the first round.
     sent_replications: Option<Vec<ReplicationOrder>>,
     membership: Membership,
@@ -232,6 +237,7 @@ pub(super) struct Sessions {
     /// A cache, which is cleared whenever a node or the cluster changes.
     memberships: Option<Memberships>,
     scaled: ScaledServices,
+    volumes_in_use: VolumesInUse,
     /// What all agents were asked to inspect.
     inspected_paths: BTreeSet<String>,
     pub(super) map: NetworkMapBuilder,
@@ -254,6 +260,7 @@ impl Sessions {
             members_changed: false,
             memberships: None,
             scaled: ScaledServices::new(state),
+            volumes_in_use: VolumesInUse::new(state),
             inspected_paths: BTreeSet::new(),
             newest_map: Arc::new(MapVersion::new(map.map())),
             map,
@@ -303,6 +310,7 @@ impl Sessions {
             sent_map: Arc::clone(&self.newest_map),
             sent_lease_version: None,
             sent_volume_removals: BTreeSet::new(),
+            sent_volumes_in_use: None,
             sent_replications: None,
             membership: membership.clone(),
             received: 0,
@@ -365,6 +373,7 @@ impl Sessions {
     /// heartbeat can get a lease.
     pub(super) fn resume(&mut self, id: SessionId, state: &State) {
         self.refresh_map(state);
+        self.refresh_volumes_in_use();
         let Some(session) = self.sessions.get_mut(&id).filter(|it| it.is_paused()) else {
             return;
         };
@@ -455,6 +464,7 @@ impl Sessions {
     pub(super) fn on_event(&mut self, state: &State, event: Event) {
         self.map.on_event(state, event);
         self.scaled.on_event(state, event);
+        self.volumes_in_use.on_event(state, event);
         if matches!(
             event,
             Event::NodeChanged(_) | Event::ClusterChanged | Event::Resync
@@ -505,6 +515,14 @@ impl Sessions {
         for session in self.sessions.keys().copied() {
             let message = AgentCommand::ScaledServices(services.clone());
             self.out.push(Output::Send { session, message });
+        }
+    }
+
+    fn refresh_volumes_in_use(&mut self) {
+        if self.volumes_in_use.refresh() {
+            for session in self.sessions.values() {
+                self.changed.entry(session.node).or_default();
+            }
         }
     }
 
@@ -602,6 +620,7 @@ impl Sessions {
     pub(super) fn send_changes(&mut self, state: &State) {
         self.send_map(state);
         self.send_scaled_services();
+        self.refresh_volumes_in_use();
 
         for (node, tasks) in std::mem::take(&mut self.changed) {
             self.send_changes_of_node(state, node, tasks);
@@ -629,6 +648,13 @@ impl Sessions {
 
         if let Some(ack) = session.take_ack() {
             send(ack);
+        }
+
+        // These come first, so that a volume is protected before a task or a copy writes to it.
+        let in_use = self.volumes_in_use.on(state, node);
+        if session.sent_volumes_in_use.as_ref() != Some(&in_use) {
+            session.sent_volumes_in_use = Some(in_use.clone());
+            send(AgentCommand::VolumesInUse(in_use));
         }
 
         // The agent needs the configs before the assignments that use them.

@@ -528,6 +528,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             agent.volumes_to_remove = names;
             watch::report_images(world, node);
         }
+        AgentCommand::VolumesInUse(_) => {}
         AgentCommand::Replications(orders) => agent.replications = orders,
         AgentCommand::LeaseVersion(version) => {
             world

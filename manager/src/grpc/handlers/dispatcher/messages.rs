@@ -222,6 +222,9 @@ pub(super) fn write(
         AgentCommand::RemoveVolumes(names) => Of::RemoveVolumes(v1::StringList {
             words: names.into_iter().collect(),
         }),
+        AgentCommand::VolumesInUse(names) => Of::VolumesInUse(v1::StringList {
+            words: names.into_iter().collect(),
+        }),
         AgentCommand::Replications(orders) => Of::Replications(orders.as_slice().into()),
         AgentCommand::InspectPaths(paths) => Of::InspectPaths(v1::StringList {
             words: paths.into_iter().collect(),
