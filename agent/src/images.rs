@@ -249,8 +249,8 @@ impl Images {
     pub(crate) async fn list(&self) -> v1::frame::Of {
         self.own_images.request_report();
 
-        let mut images: Vec<NodeImage> = match self.docker.inventory().await {
-            Ok(inventory) => inventory.into_values().collect(),
+        let mut images = match self.docker.flushed_images().await {
+            Ok(images) => images,
             Err(error) => return v1::frame::Of::Failure(error.to_string()),
         };
         self.own_images.annotate(&mut images);

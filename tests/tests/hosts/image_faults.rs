@@ -328,3 +328,28 @@ fn the_oldest_unused_copy_is_removed_when_space_is_low() {
     left.dedup();
     assert_eq!(left, ["box", "needed", "newer", "next"]);
 }
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_image_that_a_node_has_reported_survives_a_power_cut() {
+    let lab = Lab::with_cards("image-flush", 2, 400);
+    form(&lab, 1);
+
+    // The user loads the image on one node, and the other copies it for a build without steps. No
+    // container may get it, because Docker's unmount of its files would flush the disk.
+    let first = lab.host(1);
+    first.load_image(&testbox(IMAGE).file("version", "1").archive());
+    first.write_file("/root/app/Dockerfile", format!("FROM {IMAGE}").as_bytes());
+    skep(&lab, "build -t built:1 --build-on rasp2 /root/app").ok();
+
+    for index in [1, 2] {
+        lab.power_off(index);
+    }
+    lab.power_on_all();
+
+    let version_on = |host: &Host| {
+        let read = ["run", "--rm", "--pull", "never", IMAGE, "cat", "/version"];
+        host.docker(&read).stdout.trim().to_owned()
+    };
+    assert_eq!(Vec::from_iter(lab.hosts().map(version_on)), ["1", "1"]);
+}

@@ -82,7 +82,9 @@ impl Docker {
             }
         }
 
-        output.result()
+        let image = output.result()?;
+        Box::pin(self.flush_images()).await?;
+        Ok(image)
     }
 }
 

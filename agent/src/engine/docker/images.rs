@@ -88,6 +88,8 @@ impl Docker {
     ) -> Result<String, LoadError> {
         let client = self.client().await?;
         let mut loaded = load(&client, ReceiverStream::new(archive).map(Ok)).await?;
+
+        Box::pin(self.flush_images()).await?;
         Ok(loaded.swap_remove(0))
     }
 

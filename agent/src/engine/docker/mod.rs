@@ -15,6 +15,7 @@ mod files;
 mod firewall_backend;
 mod health_checks;
 mod image_digests;
+mod image_flush;
 mod image_version;
 mod images;
 mod inventory;
@@ -90,6 +91,8 @@ pub struct Docker {
     /// have been upgraded.
     client: Arc<Mutex<Option<bollard::Docker>>>,
     inspected_images: Arc<Mutex<inventory::InspectedImages>>,
+    /// The IDs of the images that are known to be on the disk. It is `None` before the first list.
+    flushed_images: Arc<Mutex<Option<BTreeSet<String>>>>,
     /// Where the engine had its data when it was last asked.
     data_root: Arc<Mutex<Option<std::path::PathBuf>>>,
     /// Whether containers of an earlier membership may exist.
@@ -119,6 +122,7 @@ impl Docker {
             address: address.to_owned(),
             client: Arc::default(),
             inspected_images: Arc::default(),
+            flushed_images: Arc::default(),
             data_root: Arc::default(),
             has_leftovers: Arc::default(),
             had_containers: Arc::new(true.into()),
@@ -205,7 +209,10 @@ impl Docker {
         progress: mpsc::Sender<PullProgress>,
     ) -> OperationResult {
         let client = self.client_for_task().await?;
-        pull::pull(&client, &self.patience, request, login, progress).await
+        pull::pull(&client, &self.patience, request, login, progress).await?;
+
+        let flushed = Box::pin(self.flush_images()).await;
+        flushed.map_err(|error| engine_unreachable(&error))
     }
 
     /// Returns the names of all volumes of the driver `local`, including anonymous volumes.
@@ -318,7 +325,7 @@ impl ContainerEngine for Docker {
     }
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>> {
-        Ok(self.inventory().await?.into_values().collect())
+        self.flushed_images().await
     }
 
     async fn volumes(&self) -> EngineResult<NamedVolumes> {
