@@ -4,6 +4,7 @@
 // Only this crate and other pure crates deny it: they match on their own enums only.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod compose_duplicates;
 pub mod container;
 pub mod distance;
 pub mod dns;

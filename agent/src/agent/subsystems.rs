@@ -31,6 +31,7 @@ impl Subsystems {
         start_sampler(wiring, docker);
         watch_firewall(wiring);
         watch_network(wiring, docker);
+        watch_compose(wiring, docker);
 
         let peers = Peers::new(wiring.credentials.clone(), wiring.networks.clone());
         let replications = start_replications(wiring, docker, &peers);
@@ -81,6 +82,17 @@ fn watch_firewall(wiring: &Wiring<'_>) {
     wiring
         .scope
         .spawn_until_cancelled("firewall watch", OnFailure::Log, watch);
+}
+
+fn watch_compose(wiring: &Wiring<'_>, docker: &Docker) {
+    let watch = docker.clone().kill_compose_duplicates(
+        wiring.config.node,
+        wiring.engine.other_containers.clone(),
+        wiring.channels.network.clone(),
+    );
+    wiring
+        .scope
+        .spawn_until_cancelled("compose watch", OnFailure::Log, watch);
 }
 
 /// Starts a task for each part of the network report.

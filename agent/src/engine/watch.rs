@@ -26,7 +26,7 @@ use runtime::threads::nearest_timer_tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 const PING_EVERY: Duration = Duration::from_secs(2);
@@ -99,6 +99,8 @@ pub(crate) struct EngineWatchHandle {
     pub(crate) node_report: watch::Receiver<Option<NodeReport>>,
     /// The containers that write to some data, and are not tasks of this node.
     pub(crate) other_writers: watch::Receiver<Vec<RunningWriter>>,
+    /// Is notified when a container that is no task changes, and with each list of other writers.
+    pub(crate) other_containers: Arc<Notify>,
     pub(crate) paused_tasks: watch::Receiver<BTreeSet<TaskId>>,
     /// The images that skep has added, which the node report marks.
     pub(crate) own_images: OwnImages,
@@ -133,6 +135,7 @@ struct EngineWatch {
     overload: watch::Sender<Option<Overload>>,
     node_report: watch::Sender<Option<NodeReport>>,
     other_writers: watch::Sender<Vec<RunningWriter>>,
+    other_containers: Arc<Notify>,
     paused_tasks: watch::Sender<BTreeSet<TaskId>>,
     network: NetworkFacts,
     external_listed_at: Instant,
@@ -157,6 +160,7 @@ pub(crate) fn start(
     let (overload, received_overload) = watch::channel(None);
     let (node_report, received_report) = watch::channel(None);
     let (other_writers, received_writers) = watch::channel(Vec::new());
+    let other_containers = Arc::new(Notify::new());
     let (paused_tasks, received_paused) = watch::channel(BTreeSet::new());
     let volumes_in_use = match containers.docker() {
         Some(docker) => docker.volumes_in_use.clone(),
@@ -179,6 +183,7 @@ pub(crate) fn start(
         overload,
         node_report,
         other_writers,
+        other_containers: Arc::clone(&other_containers),
         paused_tasks,
         network,
         external_listed_at: Instant::now(),
@@ -200,6 +205,7 @@ pub(crate) fn start(
         overload: received_overload,
         node_report: received_report,
         other_writers: received_writers,
+        other_containers,
         paused_tasks: received_paused,
         own_images,
     }
@@ -401,6 +407,7 @@ impl EngineWatch {
                 return Ok(());
             }
             EngineEvent::OtherContainers => {
+                self.other_containers.notify_one();
                 self.look_for_external_containers();
                 self.look_for_first_files();
                 self.schedule
@@ -479,6 +486,8 @@ impl EngineWatch {
             }
             Ok(Done::OtherWriters(writers)) => {
                 if !writers.is_empty() {
+                    // One of them may have started without an event, or together with a task.
+                    self.other_containers.notify_one();
                     self.schedule.request(query, now + LIST_EVERY);
                 }
                 send_if_new(&self.other_writers, writers);

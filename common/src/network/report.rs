@@ -18,6 +18,8 @@ pub struct NetworkReport {
     pub paused_tasks: BTreeSet<TaskId>,
     /// The node's tasks that have tried to change something through a read-only Docker socket.
     pub refused_socket_writers: BTreeSet<TaskId>,
+    /// The node's tasks beside which it has killed a container of Docker Compose that still exists.
+    pub duplicated_tasks: BTreeSet<TaskId>,
     /// The floating addresses that the node holds, and that another device has too.
     pub address_conflicts: BTreeSet<Ipv4Addr>,
     /// Whether the node's proxy hangs or cannot start.

@@ -50,6 +50,7 @@ impl From<&NetworkReport> for v1::NetworkReport {
                 .map(|it| it.0)
                 .collect(),
             paused_tasks: report.paused_tasks.iter().map(|it| it.0).collect(),
+            duplicated_tasks: report.duplicated_tasks.iter().map(|it| it.0).collect(),
             closed_ports: ports(false),
             open_ports: ports(true),
         }
@@ -62,6 +63,7 @@ impl From<v1::NetworkReport> for NetworkReport {
         let managers = limits::list(wire.unreachable_managers);
         let conflicts = limits::list(wire.address_conflicts);
         let refused = limits::list(wire.refused_socket_writers);
+        let duplicated = limits::list(wire.duplicated_tasks);
         let paused = limits::list(wire.paused_tasks);
         let ports = |listed: Vec<v1::network_report::TaskPort>, is_open: bool| {
             let listed = limits::list(listed).into_iter();
@@ -76,6 +78,7 @@ impl From<v1::NetworkReport> for NetworkReport {
             address_conflicts: conflicts.into_iter().map(Ipv4Addr::from_bits).collect(),
             refused_socket_writers: refused.into_iter().map(TaskId).collect(),
             paused_tasks: paused.into_iter().map(TaskId).collect(),
+            duplicated_tasks: duplicated.into_iter().map(TaskId).collect(),
             ports: ports(wire.open_ports, true)
                 .chain(ports(wire.closed_ports, false))
                 .collect(),

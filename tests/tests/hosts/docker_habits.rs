@@ -1,7 +1,7 @@
 //! The commands that people know from plain Docker cost no rows: its cleanup commands, and a
 //! `docker compose up` after a takeover.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, skep};
+use tests::cluster::{WAIT_LIMIT, containers, form, skep, wait_running};
 use tests::hosts::{Daemon, Engine, Host, Lab, Signal};
 use tests::images::Image;
 
@@ -169,4 +169,48 @@ fn a_volume_from_compose_is_protected_as_long_as_a_service_has_it() {
     host.shell(PRUNE).ok();
     assert_eq!(volumes(host), [""; 0]);
     host.shell("test ! -e /var/lib/docker/skep-volumes").ok();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn compose_cannot_start_a_second_database_beside_the_task() {
+    let lab = Lab::new("compose-up", 1);
+    let host = lab.host(1);
+    take_over_shop(&lab);
+    let all = volumes(host);
+    let task = container_of(host, "shop_db");
+
+    let state_of = |container: &str| {
+        let format = "{{.State.Status}} {{.HostConfig.RestartPolicy.Name}}";
+        host.docker(&["inspect", "-f", format, container]).ok()
+    };
+    let status = || skep(&lab, "status").stdout;
+
+    // A container of `docker compose run` is another writer, which is only reported.
+    let compose_run = COMPOSE_UP
+        .replace("shop-db-1", "shop-db-run")
+        .replace("oneoff=False", "oneoff=True");
+    host.shell(&compose_run).ok();
+
+    host.shell("docker update --restart always shop-db-1; docker start shop-db-1")
+        .ok();
+    lab.wait_for("the second database is stopped", WAIT_LIMIT, || {
+        state_of("shop-db-1") == "exited no"
+    });
+    assert!(!insert_rows(host, "shop-db-1"));
+    assert!(insert_rows(host, &task));
+    assert_eq!(rows_in(host, &all), [2 * ROWS; 2]);
+
+    lab.wait_for("the status has both containers", WAIT_LIMIT, || {
+        let status = status();
+        status.contains("docker compose -p shop down") && status.contains("shop-db-run")
+    });
+    assert_eq!(state_of("shop-db-run"), "running always");
+
+    host.shell("docker rm -f shop-db-1 shop-db-run").ok();
+    lab.wait_for("the problem ends", WAIT_LIMIT, || {
+        !status().contains("docker compose")
+    });
+    wait_running(&lab, host, "shop_db", 1);
+    assert_eq!(containers(host, "shop_db"), [task]);
 }

@@ -24,14 +24,14 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(super) const PROJECT_LABEL: &str = "com.docker.compose.project";
 const DIRECTORY_LABEL: &str = "com.docker.compose.project.working_dir";
 const FILES_LABEL: &str = "com.docker.compose.project.config_files";
 const ENV_FILES_LABEL: &str = "com.docker.compose.project.environment_file";
 pub(super) const SERVICE_LABEL: &str = "com.docker.compose.service";
 /// This leaves out `docker compose run`, and all containers that have the other labels only because
 /// Compose has built their image.
-const OF_COMPOSE_UP: &str = "com.docker.compose.oneoff=False";
+pub(super) const OF_COMPOSE_UP: &str = "com.docker.compose.oneoff=False";
 
 /// A user waits for the sizes, and a folder of photos would take minutes.
 const MEASURE_LIMIT: Duration = Duration::from_secs(3);
@@ -145,7 +145,10 @@ impl Docker {
         Ok(())
     }
 
-    async fn containers_with(&self, labels: &[&str]) -> EngineResult<Vec<ContainerSummary>> {
+    pub(super) async fn containers_with(
+        &self,
+        labels: &[&str],
+    ) -> EngineResult<Vec<ContainerSummary>> {
         let filters = HashMap::from([("label", labels.to_vec())]);
         let options = ListContainersOptionsBuilder::new()
             .all(true)
@@ -208,7 +211,7 @@ fn paths(label: &str) -> Vec<String> {
     label.split_terminator(',').map(str::to_owned).collect()
 }
 
-fn is_running(container: &ContainerSummary) -> bool {
+pub(super) fn is_running(container: &ContainerSummary) -> bool {
     use bollard::models::ContainerSummaryStateEnum::{PAUSED, RESTARTING, RUNNING};
     matches!(container.state, Some(RUNNING | PAUSED | RESTARTING))
 }
@@ -223,7 +226,7 @@ fn describe_policy(policy: &RestartPolicy) -> String {
     }
 }
 
-fn with_policy(text: &str) -> ContainerUpdateBody {
+pub(super) fn with_policy(text: &str) -> ContainerUpdateBody {
     let (name, count) = text.split_once(':').unwrap_or((text, ""));
 
     ContainerUpdateBody {

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 
 pub(super) const TASK_LABEL: &str = "skep.task.id";
 pub(super) const NODE_LABEL: &str = "skep.node.id";
+pub(super) const SERVICE_NAME_LABEL: &str = "skep.service.name";
 const CLUSTER_LABEL: &str = "skep.cluster.id";
 
 pub(super) const EXIT_CODE_UNKNOWN: i64 = -1;

@@ -4,6 +4,7 @@ mod access_error;
 mod anonymous_volumes;
 mod bridge_networks;
 mod build;
+mod compose_duplicates;
 mod compose_projects;
 mod convert;
 mod create;

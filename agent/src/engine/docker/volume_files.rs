@@ -218,25 +218,12 @@ fn instance_of(files: &Path) -> Option<VolumeInstance> {
 
 fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {
     let name = name_of(&container).to_owned();
+    let mounts = writable_mounts(&container);
     let mut labels = container.labels.unwrap_or_default();
 
     let mut task = None;
     if labels.get(NODE_LABEL) == Some(&node.to_string()) {
         task = labels.get(TASK_LABEL).and_then(|it| it.parse().ok());
-    }
-
-    // A volume counts under its name and under its folder, which a bind mount can have too.
-    let mut mounts = Vec::new();
-    for mount in container
-        .mounts
-        .into_iter()
-        .flatten()
-        .filter(|it| it.rw != Some(false))
-    {
-        for source in mount.name.into_iter().chain(mount.source) {
-            let target = mount.destination.clone().unwrap_or_default();
-            mounts.push(WritableMount { source, target });
-        }
     }
 
     RunningWriter {
@@ -246,6 +233,22 @@ fn running_writer(container: ContainerSummary, node: NodeId) -> RunningWriter {
         image: container.image.unwrap_or_default(),
         mounts,
     }
+}
+
+/// A volume counts under its name and under its folder, which a bind mount can have too.
+pub(super) fn writable_mounts(container: &ContainerSummary) -> Vec<WritableMount> {
+    let all = container.mounts.iter().flatten();
+
+    let mut mounts = Vec::new();
+    for mount in all.filter(|it| it.rw != Some(false)) {
+        for source in mount.name.iter().chain(&mount.source) {
+            mounts.push(WritableMount {
+                source: source.clone(),
+                target: mount.destination.clone().unwrap_or_default(),
+            });
+        }
+    }
+    mounts
 }
 
 pub(super) fn name_of(container: &ContainerSummary) -> &str {

@@ -1,6 +1,7 @@
 //! Containers that a user has started on the data of a running task.
 //!
-//! The node checks before each start of a task, but cannot keep Docker from starting others.
+//! The node checks before each start of a task, but cannot keep Docker from starting others. It
+//! kills only those with which Docker Compose runs the task's own service again.
 
 use super::ClusterView;
 use crate::state::homes;
@@ -18,11 +19,35 @@ pub(super) fn problems(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
             .filter(|it| it.status.state == TaskState::Running);
         running.find_map(|task| problem(view, node, writer, task))
     };
-    view.reported
-        .other_writers(node.id)
-        .iter()
-        .filter_map(of_writer)
-        .collect()
+    let writers = view.reported.other_writers(node.id).iter();
+
+    let report = view.reported.networks.get(&node.id);
+    let duplicated = report.into_iter().flat_map(|it| &it.duplicated_tasks);
+    let duplicated = duplicated.filter_map(|it| view.state.task(*it));
+    let killed = duplicated.filter_map(|it| problem_of_killed_duplicate(view, node, it));
+
+    writers.filter_map(of_writer).chain(killed).collect()
+}
+
+/// The user may still take Compose for what runs the service, so this lasts until they clean up.
+fn problem_of_killed_duplicate(view: ClusterView<'_>, node: &Node, task: &Task) -> Option<Problem> {
+    // A node may be hostile, and name the tasks of others.
+    if task.placement.node() != Some(node.id) {
+        return None;
+    }
+    let spec = &view.state.service(task.service)?.spec;
+    let stack = spec.stack.as_ref()?;
+
+    let summary = format!(
+        "skep killed a second {} that `docker compose up` started on {}",
+        spec.name, node.name
+    );
+    let reason = "two instances would corrupt the data, so use `skep stack deploy` instead";
+    let command = format!("ssh -t {} sudo docker compose -p {stack} down", node.name);
+
+    let subject = Subject::Service(spec.name.clone());
+    let problem = Problem::new(ProblemKind::SecondWriter, subject, summary, command);
+    Some(problem.because(reason.to_owned()))
 }
 
 fn problem(

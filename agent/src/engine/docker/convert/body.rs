@@ -1,6 +1,6 @@
 //! Converts the spec of a task to the body of Docker's request to create a container.
 
-use super::{CLUSTER_LABEL, NODE_LABEL, TASK_LABEL, mount};
+use super::{CLUSTER_LABEL, NODE_LABEL, SERVICE_NAME_LABEL, TASK_LABEL, mount};
 use crate::engine::Owner;
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, HostConfigCgroupnsModeEnum,
@@ -258,7 +258,7 @@ pub(super) fn labels(owner: Owner, assignment: &Assignment) -> HashMap<String, S
         labels.insert(format!("com.docker.swarm.{in_swarm}"), value);
     };
     add(
-        "skep.service.name",
+        SERVICE_NAME_LABEL,
         "service.name",
         assignment.service_name.clone(),
     );
