@@ -83,7 +83,7 @@ pub enum Outcome {
 pub enum Caveat {
     /// A standby takes over, which lacks the changes of at most this time.
     LosesChanges(Duration),
-    /// Anonymous volumes, or those with the policy `preferred`, stay on the failed node.
+    /// Anonymous volumes stay on the failed node.
     LeavesData,
     /// The new node must first copy or pull the image.
     ImageTransfer,

@@ -134,6 +134,20 @@ impl ServiceSpec {
         protection::keep(&mut self.domains, &current.domains);
     }
 
+    /// Call this on the spec that a rollback restores. A rollback doesn't undo scaling, so it keeps
+    /// the volume policies that scaling has required.
+    pub fn keep_scale(&mut self, current: &ServiceSpec) {
+        self.mode = current.mode;
+        if !self.has_several_replicas() {
+            return;
+        }
+
+        for (key, policy) in &current.task.volume_policies {
+            let policies = &mut Arc::make_mut(&mut self.task).volume_policies;
+            policies.entry(key.clone()).or_insert(*policy);
+        }
+    }
+
     /// Whether autoscaling can lead to several replicas.
     pub fn scales_out(&self) -> bool {
         self.autoscale.as_ref().is_some_and(|it| it.max > 1)
@@ -231,8 +245,8 @@ pub struct TaskSpec {
     /// is `host` or `none`.
     #[serde(default)]
     pub networks: BTreeMap<String, Attachment>,
-    /// The policies, by the name of a volume, or by the path on the node. Without an entry, the
-    /// policy depends on the number of tasks.
+    /// The policies, by the name of a volume, or by the path on the node. They override the
+    /// [placement table](crate::volume::placement).
     #[serde(default)]
     pub volume_policies: BTreeMap<String, VolumePolicy>,
     /// The standbys that the service asks for, with the same keys as `volume_policies`.

@@ -7,6 +7,7 @@ pub mod anonymous;
 pub mod home_report;
 pub mod kept;
 mod paths;
+pub mod placement;
 pub mod replication;
 pub mod standby;
 pub mod writers;
@@ -46,8 +47,6 @@ string_enum! {
     pub enum VolumePolicy {
         /// All tasks run only on the volume's home.
         Strict = "strict",
-        /// The tasks run on the volume's home if possible.
-        Preferred = "preferred",
         /// The tasks run on any node, and each node has its own data, such as a cache.
         None = "none",
         /// The tasks run on any node, and all nodes see the same data, as with NFS.
@@ -130,8 +129,11 @@ pub struct Volume {
     /// changes it.
     pub home: Option<Home>,
     /// The services that keep their data in it, each with the path in its containers. They stay
-    /// listed after they were scaled up or removed, so that they keep their home.
+    /// listed after they were removed, so that they find it again.
     pub owners: BTreeMap<Name, String>,
+    /// It is a host path that one service reads and none writes, such as a media library.
+    #[serde(default)]
+    pub is_input: bool,
     /// The home and all other nodes with a volume of this name.
     pub holders: BTreeMap<NodeId, VolumeHolder>,
     /// The policy from `skep volume update`. That of a service overrides it.
@@ -268,6 +270,7 @@ impl Volume {
             created,
             home: None,
             owners: BTreeMap::new(),
+            is_input: false,
             holders: BTreeMap::new(),
             standby: None,
             move_failure: None,
@@ -275,6 +278,12 @@ impl Volume {
             undone_writes: Vec::new(),
             timeline_start: Version::default(),
         }
+    }
+
+    /// Whether skep looks after the content. A device or an input only pins its tasks: skep never
+    /// copies it or backs it up.
+    pub fn is_data(&self) -> bool {
+        self.name.kind() != VolumeKind::Device && !self.is_input
     }
 
     pub fn home_node(&self) -> Option<NodeId> {

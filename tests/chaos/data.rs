@@ -108,7 +108,7 @@ impl Data {
                 self.revision += 1;
                 self.deployment()
             }
-            2 => "skep service scale -d --yes data_named=2 data_absolute=2 data_slots=1".to_owned(),
+            2 => "skep service scale -d data_absolute=0 data_slots=1".to_owned(),
             3 => format!("skep stack rm -d {STACK}"),
             4 => {
                 // The previous tasks still write, because they ignore SIGTERM.

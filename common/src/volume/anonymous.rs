@@ -13,6 +13,8 @@
 //! A service keeps each such path as if its file had a mount there, also if a later image does not
 //! declare it. So nothing that a node reports can take data away from a service.
 
+use super::VolumePolicy;
+use super::placement::Tie;
 use crate::config::{ConfigKind, ConfigRef};
 use crate::container::{Access, ContainerSpec, Mount, MountSource, VolumeMount};
 use crate::service::{Mode, Service, ServiceSpec, TaskSpec};
@@ -172,6 +174,12 @@ impl ServiceSpec {
         if self.has_single_replica() {
             task.container
                 .name_anonymous_volumes(self.name.as_str(), image_volumes);
+        }
+
+        // The job is a single task, but must not pin data of which each node has its own.
+        for (source, _) in self.ties().filter(|(_, tie)| *tie == Tie::EachNode) {
+            task.volume_policies
+                .insert(source.text.to_owned(), VolumePolicy::None);
         }
         task
     }

@@ -14,7 +14,6 @@ mod dependencies;
 pub mod draft;
 pub(crate) mod eviction;
 mod image_history;
-pub(crate) mod local_inputs;
 pub(crate) mod memory;
 pub mod orchestrator;
 pub(crate) mod outage;
@@ -286,13 +285,6 @@ impl Planner {
             let owner = draft.state.network_owner_of(sidecar);
             self.dirty
                 .extend(owner.into_iter().chain([sidecar]).map(|it| it.id));
-        }
-
-        // A task that waits on a down node can move once another node reports its files.
-        let readers = local_inputs::inspect(&mut draft);
-        if !readers.is_empty() && !self.volumes_due.is_empty() {
-            self.dirty.extend(readers);
-            self.outage.mark_due();
         }
 
         let replacements = self.outage.evict(&mut draft);

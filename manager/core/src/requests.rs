@@ -26,6 +26,7 @@ mod services;
 mod spec;
 pub mod stacks;
 pub mod thefts;
+pub mod volume_policies;
 pub mod volumes;
 pub mod writers;
 

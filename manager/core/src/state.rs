@@ -110,9 +110,6 @@ pub struct Tables {
     pub(crate) unlock_key: Option<Secret>,
     /// By the name of a service: the containers outside the cluster that may write to its data.
     pub(crate) accepted_writers: Arc<BTreeMap<Name, BTreeSet<String>>>,
-    /// By the name of a service: the paths that it only reads, each with the last node on which its
-    /// task has found files there.
-    pub(crate) local_inputs: Arc<BTreeMap<Name, BTreeMap<VolumeName, NodeId>>>,
     pub(crate) events: EventLog,
     pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
     pub(crate) recovery: Option<Arc<recovery::Recovery>>,

@@ -106,7 +106,7 @@ fn full_task_spec() -> TaskSpec {
         .into(),
         volume_policies: [
             ("data".to_owned(), VolumePolicy::Strict),
-            ("cache".to_owned(), VolumePolicy::Preferred),
+            ("nas".to_owned(), VolumePolicy::Shared),
             ("scratch".to_owned(), VolumePolicy::None),
         ]
         .into(),

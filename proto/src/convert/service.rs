@@ -58,7 +58,7 @@ enums! {
     "depends_on.condition": v1::dependency::DependencyCondition = DependencyCondition {
         Started Healthy CompletedSuccessfully
     }
-    "task.volume_policies": v1::VolumePolicy = VolumePolicy { Strict Preferred None Shared }
+    "task.volume_policies": v1::VolumePolicy = VolumePolicy { Strict None Shared }
     "port.protocol": v1::port::Protocol = Protocol { Tcp Udp Sctp }
     "port.mode": v1::port::PortMode = PortMode { Ingress Host }
     default "endpoint": service_spec::EndpointMode = EndpointMode { VirtualIp DnsRoundRobin }

@@ -147,18 +147,11 @@ fn no_command_separates_a_task_from_its_data() {
         first.iter().map(|it| it + 1).collect::<Vec<_>>()
     );
 
-    let refusal = skep(&lab, "service scale data_named=2").refused();
+    let refusal = skep(&lab, "service scale --yes data_named=2").refused();
     assert!(
-        refusal.contains("Only data_named.1 has it") && refusal.contains("--yes"),
+        refusal.contains("--volume-policy data_rows=POLICY"),
         "{refusal}"
     );
-    skep(&lab, "service scale --yes data_named=2").ok();
-    skep(&lab, "service scale data_named=1").ok();
-    let copy = volume(&lab, "data_rows", "Copies");
-    let kept = copy.strip_suffix(" (1 kept)").expect("the copy is marked");
-    let removal = format!("volume rm --node {kept} data_rows");
-    assert!(skep(&lab, &removal).refused().contains("nowhere else"));
-    skep(&lab, &format!("{removal} --yes")).ok();
     assert_eq!(volume(&lab, "data_rows", "Nodes"), "rasp3");
 
     let refusal = skep(&lab, "node update --availability drain rasp3").refused();

@@ -113,21 +113,12 @@ fn files_are_sent_along_and_data_is_never_overwritten() {
     assert!(!worker.shell("test -e /srv/skep/shop/data").is_ok());
     worker.shell("mv /srv/lost /srv/skep/shop/data").ok();
 
-    // A change of the treatment needs a confirmation, in both directions.
-    laptop
-        .shell("sed -i 's|/site:ro|/site|' shop/compose.yml")
-        .ok();
-    let refusal = deploy(laptop).refused();
-    assert!(
-        refusal.contains("would use /srv/skep/shop/site"),
-        "{refusal}"
-    );
-
+    // Uploaded files replace data only after a confirmation.
     let read_only = "cd shop; sed -i 's|/log\"|/log:ro\"|' compose.yml; mkdir log; touch log/file";
     manager.shell(read_only).ok();
     let refusal = deploy(manager).refused();
     assert!(
-        refusal.contains("would get a copy of the files"),
+        refusal.contains("would start with uploaded files"),
         "{refusal}"
     );
 

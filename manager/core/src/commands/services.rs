@@ -3,7 +3,7 @@
 use super::images::resolve_specs;
 use super::reported_risks::SpecChanges;
 use super::{Context, Decided, Decision};
-use crate::requests::{self, bypasses, schedule};
+use crate::requests::{self, bypasses, schedule, volume_policies};
 use crate::state::change::Change;
 use crate::state::{State, lookup};
 use common::command::{Replicas, Reply};
@@ -68,6 +68,7 @@ fn set_spec(
 ) -> Decided<(Decision, ServiceRevision)> {
     let after = context.state_after(&changes)?;
     let service = after.service(id).expect("the changes keep the service");
+    volume_policies::check(context.view.state, &after)?;
 
     let declared = [service.spec.name.clone()].into();
     let findings = SpecChanges::new(&changes, declared).examine(context)?;

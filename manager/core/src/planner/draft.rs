@@ -342,7 +342,7 @@ impl<'a> Draft<'a> {
     pub(crate) fn homes_allow(&self, volumes: &[TaskVolume<'_>], node: NodeId) -> bool {
         volumes
             .iter()
-            .all(|it| it.tie.allows(node, self.home(&it.name)))
+            .all(|it| it.allows(node, self.home(&it.name)))
     }
 
     /// Notes the home for the rest of this plan. It is no change of its own, because the state

@@ -1,10 +1,9 @@
 //! Moves tasks away from nodes that are down, draining or no longer suitable.
 
 use crate::planner::draft::Draft;
-use crate::planner::local_inputs::LocalInputs;
 use crate::planner::reported_state::ReportedState;
 use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup, sidecars};
-use crate::state::homes::{self, Tie};
+use crate::state::homes;
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::task::{DesiredState, Task, TaskState};
@@ -98,11 +97,6 @@ pub(crate) fn failover(draft: &Draft<'_>, service: &Service, task: &Task, node: 
         return Failover::Never;
     }
 
-    let inputs = LocalInputs::of(draft, service, &service.spec.task);
-    if inputs.missing_on_all_nodes(draft).is_some() {
-        return Failover::Never;
-    }
-
     // On another node it would be of no use now, and a second way to fail afterwards.
     if scheduler::stack_affinity::depends_on_data_of(draft, service, node.id) {
         return Failover::Never;
@@ -188,14 +182,10 @@ fn starts_sooner_elsewhere(draft: &Draft<'_>, service: &Service, task: &Task, no
     best.is_some_and(|it| draft.reported.overload(it).is_none())
 }
 
-/// Whether the node has data that the task prefers. Only a failure of the node is a reason to start
-/// without it.
+/// Whether the node has anonymous volumes of the task that have no home. Only a failure of the node
+/// is a reason to start without them.
 pub(crate) fn has_data_on(draft: &Draft<'_>, service: &Service, task: &Task, node: NodeId) -> bool {
-    let has_preferred_home = homes::volumes_of_task(draft.state, task)
-        .iter()
-        .any(|it| it.tie == Tie::PreferHome && draft.state.home(&it.name) == Some(node));
-    let anonymous_volumes = anonymous_volumes::nodes_by_slot(draft, service);
-    has_preferred_home || anonymous_volumes.get(&task.slot) == Some(&node)
+    anonymous_volumes::nodes_by_slot(draft, service).get(&task.slot) == Some(&node)
 }
 
 /// When a task becomes orphaned that should have stopped on a node that is down.

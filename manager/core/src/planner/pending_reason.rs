@@ -68,16 +68,10 @@ pub enum Refusal {
     AnonymousVolumesOnOtherNode { on: Name },
     #[error("without {}", device.describe())]
     DeviceMissing { device: VolumeName },
-    #[error("without the files in {path}")]
-    InputMissing { path: VolumeName },
-    #[error("where the first replica writes to {}", volume.describe())]
-    VolumeOfFirstReplica { volume: VolumeName },
     #[error("where a previous task still writes to its data")]
     VolumeInUse,
     #[error("waiting until {} has moved to {to}", volume.describe())]
     VolumeMoving { volume: VolumeName, to: String },
-    #[error("with an old copy of {}", volume.describe())]
-    OldCopy { volume: VolumeName },
     /// The node would become the home of a volume that this service needs too.
     #[error("unsuitable for {service}, which needs the same volumes")]
     UnsuitableForGroup { service: Name },

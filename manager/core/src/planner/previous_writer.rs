@@ -15,11 +15,10 @@ use std::collections::BTreeSet;
 /// Whether a task with this volume waits until the previous one on its node has stopped.
 pub(crate) fn is_guarded(service: &Service, volume: &TaskVolume<'_>) -> bool {
     match volume.tie {
-        Tie::Home | Tie::PreferHome | Tie::AvoidHome => volume.source.is_writable,
+        Tie::Home => volume.source.is_writable,
         Tie::EachNode => volume.is_written_data() && !service.spec.mode.is_job(),
         // Replicas expect other writers there. A single one is at-most-one, unless a user objects.
         Tie::Shared => volume.is_written_data() && service.spec.mode == Mode::Global,
-        Tie::PreferContent => false,
     }
 }
 

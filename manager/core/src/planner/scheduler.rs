@@ -18,7 +18,6 @@ mod zones;
 pub(crate) use task_group::TaskGroup;
 
 use crate::planner::draft::Draft;
-use crate::planner::local_inputs::LocalInputs;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::replacements::{self, Replacements};
 use crate::planner::{
@@ -159,7 +158,7 @@ impl Placer<'_, '_> {
         let mut live_tasks = None;
         let mut alike = Vec::new();
 
-        // The first slot chooses a new home, and further replicas depend on that choice.
+        // The first slot chooses a new home, which further replicas may share.
         if homes::has_sources(group.service, group.spec) {
             tasks.sort_by_key(|it| self.draft.task(*it).map(|task| task.slot));
         }
@@ -327,14 +326,12 @@ fn release(
 
 /// Returns all nodes, with everything that the filter and the ranking need for the group.
 fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Candidate> {
-    let inputs = LocalInputs::of(draft, group.service, group.spec);
     let candidate = |(load, node): (&Load, &Node)| Candidate {
         node: node.id,
         total: node.description.resources,
         load: *load,
         is_only_choice: group.service.spec.mode.is_per_node(),
         sidecar_refusal: sidecars::refusal(draft, group.service, group.spec, node.id).map(Box::new),
-        missing_input: inputs.missing_on(draft, node.id).cloned(),
         is_overloaded: draft.reported.overload(node.id).is_some(),
         ..Candidate::default()
     };

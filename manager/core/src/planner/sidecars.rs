@@ -96,12 +96,7 @@ fn has_single_task(owner: &Service) -> bool {
 
 /// Whether the node has data that the owner would leave behind. No sidecar is a reason for that.
 fn has_own_data(draft: &Draft<'_>, owner: &Service, node: NodeId) -> bool {
-    let volumes = homes::volumes(draft.state, owner, &owner.spec.task, FIRST_SLOT);
-    let is_preferred_home =
-        |it: &TaskVolume<'_>| it.tie == Tie::PreferHome && draft.home(&it.name) == Some(node);
-
-    volumes.iter().any(is_preferred_home)
-        || anonymous_volumes::nodes_by_slot(draft, owner).get(&FIRST_SLOT) == Some(&node)
+    anonymous_volumes::nodes_by_slot(draft, owner).get(&FIRST_SLOT) == Some(&node)
 }
 
 /// Considers only what lasts: constraints and data.

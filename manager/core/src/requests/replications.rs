@@ -487,7 +487,7 @@ fn left_behind(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
             if group
                 .volumes
                 .iter()
-                .any(|it| *it == mounted.name || homes::are_nested(it, &mounted.name))
+                .any(|it| homes::overlap(it, &mounted.name))
             {
                 risks.push(format!(
                     "{} would stay on {}, and see no more changes in {} (with the volume policy \

@@ -7,11 +7,10 @@
 
 use crate::planner::reported_state::ReportedState;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes::{self, FIRST_SLOT, SECOND_SLOT, TaskVolume, Tie};
-use crate::state::volume_groups::{main_volume, unjoined_group_of};
+use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use crate::state::volume_groups::main_volume;
 use crate::state::{State, lookup};
 use common::config::ConfigKind;
-use common::container::MountSource;
 use common::image::ImageRef;
 use common::node::{Availability, Node};
 use common::service::update::UpdateState;
@@ -21,50 +20,23 @@ use common::volume::kept::Kept;
 use common::volume::replication::ReplicationStep;
 use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
 use common::{Name, NodeId, ServiceId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A consequence of a request that the user must confirm, such as a task that would start without
 /// its data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Risk {
     #[error(
-        "{service} keeps its data in {} on {home}. Only {service}.1 has it: further replicas start \
-         without it, on other nodes. If all replicas can write to the same files, set the volume \
-         policy `strict`; if the data is only a cache, `none`",
-        volume.describe()
-    )]
-    ReplicasWithoutData {
-        service: Name,
-        volume: VolumeName,
-        home: String,
-    },
-    #[error(
-        "{service} keeps its data in {} on {home}. Only {service}.1 has it: each further replica \
-         starts with an empty volume of its own",
-        volume.describe()
-    )]
-    ReplicasWithOwnVolumes {
-        service: Name,
-        volume: VolumeName,
-        home: String,
-    },
-    #[error(
         "several replicas of {service} would write to {} at the same time, which corrupts most \
          databases",
         volume.describe()
     )]
     SeveralWriters { service: Name, volume: VolumeName },
-    #[error(
-        "{service} has its data in {} on {home}, but would start with {} at {target}",
-        old.describe(),
-        new.describe()
-    )]
+    #[error("{service} would start with {instead}, not with the data in {data}")]
     OtherData {
-        service: Name,
-        target: String,
-        old: VolumeName,
-        home: String,
-        new: VolumeName,
+        service: String,
+        instead: String,
+        data: String,
     },
     #[error(
         "{service} would start with {new} on {node}. If that folder was {old} before, it has old \
@@ -77,65 +49,6 @@ pub enum Risk {
         node: String,
         old: VolumeName,
         home: String,
-    },
-    #[error(
-        "{service} has its data in {} on {home}, but would no longer have it at {target}",
-        volume.describe()
-    )]
-    DataNotMounted {
-        service: Name,
-        target: String,
-        volume: VolumeName,
-        home: String,
-    },
-    #[error(
-        "{service} has its data at {old}, but the other image declares a volume at {new} instead, \
-         and starts without that data"
-    )]
-    VolumeOfImageMoved {
-        service: Name,
-        old: String,
-        new: String,
-    },
-    #[error(
-        "{service} is removed, and its data in the anonymous volume at {target} is left behind. A \
-         renamed service starts without it"
-    )]
-    AnonymousVolumePruned { service: Name, target: String },
-    #[error(
-        "{service} has {} at {target}, but would get a copy of the files on this machine instead. \
-         To keep the path of the node, set `x-volume-policy: strict` in its `bind`",
-        volume.describe()
-    )]
-    NowSentAlong {
-        service: Name,
-        target: String,
-        volume: VolumeName,
-    },
-    #[error(
-        "{service} has a copy of the project's files at {target}, but would use {path} of a node \
-         instead"
-    )]
-    NoLongerSentAlong {
-        service: Name,
-        target: String,
-        path: String,
-    },
-    #[error(
-        "{service} must not run on {home}, which has the data of {}, so it gets a directory of its \
-         own on another node",
-        volume.describe()
-    )]
-    SeparateDirectory {
-        service: Name,
-        volume: VolumeName,
-        home: String,
-    },
-    #[error("{task} would leave its copy of {} behind on {node}", volume.describe())]
-    CopyLeftBehind {
-        task: String,
-        volume: VolumeName,
-        node: String,
     },
     #[error(
         "{service} would get an image again that has failed or was rolled \
@@ -164,11 +77,6 @@ pub enum Risk {
         from: String,
         to: String,
     },
-    #[error(
-        "{} stays on {node}, and the tasks that need both wait until it has the same home",
-        volume.describe()
-    )]
-    GroupSplit { volume: VolumeName, node: String },
     #[error(
         "this does not use the standby on {node}, which becomes a kept copy: `skep volume failover \
          {volume}` does"
@@ -235,7 +143,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         risks.extend(comparison.of_homes(change));
     }
 
-    // A change of one service can tie or move others that mount the same volume.
+    // A new home or a new writer also affects the other services that mount the same volume.
     let all = before.active_services().chain(after.active_services());
     services.extend(
         all.filter(|it| homes::has_sources(it, &it.spec.task))
@@ -247,10 +155,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         .filter(|it| services.contains(&it.id))
     {
         risks.extend(comparison.of_scaling(service));
-        risks.extend(comparison.of_scaling_with_anonymous_volumes(service));
-        risks.extend(comparison.of_new_mounts(service));
-        risks.extend(comparison.of_removed_mounts(service));
-        risks.extend(comparison.of_sent_files(service));
+        risks.extend(comparison.of_mounts(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
@@ -285,9 +190,11 @@ pub fn of_pruning(before: &State, changes: &[Change]) -> Vec<Risk> {
                 }
             }
 
-            risks.extend(targets.into_iter().map(|it| Risk::AnonymousVolumePruned {
-                service: service.spec.name.clone(),
-                target: it.to_owned(),
+            let name = &service.spec.name;
+            risks.extend(targets.into_iter().map(|target| Risk::OtherData {
+                service: format!("{name} is removed, and a renamed service"),
+                instead: format!("an empty volume at {target}"),
+                data: "its anonymous volume".to_owned(),
             }));
         }
     }
@@ -313,10 +220,10 @@ pub fn of_moved_image_volumes(
         let known = container.anonymous_volumes(of_old);
         let new = anonymous.difference(&known).next()?;
 
-        Some(Risk::VolumeOfImageMoved {
-            service: spec.name.clone(),
-            old: old.clone(),
-            new: (*new).to_owned(),
+        Some(Risk::OtherData {
+            service: spec.name.to_string(),
+            instead: format!("a new volume at {new}, which the new image declares"),
+            data: old.clone(),
         })
     };
     specs.iter().filter_map(risk).collect()
@@ -519,19 +426,9 @@ impl Comparison<'_> {
             let to = lookup::node_name(before, home.node);
             let mut risks = vec![Risk::HomeChanged {
                 volume: volume.clone(),
-                from: from.clone(),
+                from,
                 to,
             }];
-
-            let group = unjoined_group_of(before, volume);
-            for other in group.into_iter().flat_map(|it| it.volumes) {
-                if self.after.home(&other) != Some(home.node) {
-                    risks.push(Risk::GroupSplit {
-                        volume: other,
-                        node: from.clone(),
-                    });
-                }
-            }
 
             let standbys = before
                 .replications_of(volume)
@@ -558,7 +455,7 @@ impl Comparison<'_> {
         // What each node has for itself, such as a cache, is no copy of a service's data.
         for volume in self.before.volumes() {
             let name = &volume.name;
-            let is_copy = name.kind() != VolumeKind::Device
+            let is_copy = volume.is_data()
                 && (!volume.owners.is_empty() || self.before.is_former_home(name, node));
             let is_dropped = volume.phase_on(node) == Some(VolumeHolderPhase::Kept)
                 && self.after.phase_on(name, node).is_none();
@@ -597,199 +494,100 @@ impl Comparison<'_> {
         }
     }
 
+    /// Finds the files that one replica has written, and that several would write to at once.
     fn of_scaling(&self, service: &Service) -> Vec<Risk> {
-        let old = self.before.service(service.id);
-        let old_max = old.map_or(0, |it| replicas_max(it));
-        if replicas_max(service) <= old_max.max(1) {
+        let Some(old) = self.before.service(service.id) else {
+            return Vec::new();
+        };
+        if !old.spec.has_single_replica() || !service.spec.has_several_replicas() {
             return Vec::new();
         }
 
-        let name = &service.spec.name;
-        let was_at_most_one = old.is_some_and(|it| it.spec.task.at_most_one);
-        let risk = |mounted: TaskVolume<'_>| {
-            let service = name.clone();
-            let volume = mounted.name;
-            let recorded = self.before.volume(&volume);
-            let is_owner = recorded.is_some_and(|it| it.owners.contains_key(name));
-            let home = if is_owner && mounted.policy.is_none() {
-                self.home_before(&volume)
-            } else {
-                None
-            };
-
-            match (mounted.tie, home) {
-                (Tie::AvoidHome, Some(home)) => Some(Risk::ReplicasWithoutData {
-                    service,
-                    volume,
-                    home,
-                }),
-                (Tie::Home, Some(_)) if old_max <= 1 => {
-                    Some(Risk::SeveralWriters { service, volume })
-                }
-                (Tie::Shared, _) if old_max <= 1 && was_at_most_one => {
-                    Some(Risk::SeveralWriters { service, volume })
-                }
-                (_, _) => None,
-            }
+        let has_had_one_writer = |it: &TaskVolume<'_>| match it.tie {
+            Tie::Home => self.before.home(&it.name).is_some(),
+            Tie::Shared => old.spec.task.at_most_one || old.spec.mode.slot_count() > 0,
+            Tie::EachNode => false,
         };
+        let volumes = homes::volumes(self.after, service, &service.spec.task, homes::SECOND_SLOT);
 
-        let volumes = homes::volumes(self.after, service, &service.spec.task, SECOND_SLOT);
-        let written = volumes.into_iter().filter(|it| it.source.is_writable);
-        written
-            .filter(|it| !it.source.is_per_slot())
-            .filter_map(risk)
+        volumes
+            .into_iter()
+            .filter(|it| it.is_written_data() && !it.source.is_per_slot())
+            .filter(has_had_one_writer)
+            .map(|it| Risk::SeveralWriters {
+                service: service.spec.name.clone(),
+                volume: it.name,
+            })
             .collect()
     }
 
-    fn of_scaling_with_anonymous_volumes(&self, service: &Service) -> Vec<Risk> {
-        let old = self.before.service(service.id);
-        let was_single = old.is_none_or(|it| replicas_max(it) <= 1);
-        if !was_single || replicas_max(service) <= 1 {
-            return Vec::new();
-        }
-
-        let risk = |mounted: TaskVolume<'_>| {
-            Some(Risk::ReplicasWithOwnVolumes {
-                service: service.spec.name.clone(),
-                home: self.home_before(&mounted.name)?,
-                volume: mounted.name,
-            })
-        };
-        let mut volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
-        volumes.retain(|it| it.source.is_anonymous() && it.tie == Tie::Home);
-        volumes.into_iter().filter_map(risk).collect()
-    }
-
-    /// A service has data, but the place where it expects that data gets another volume. This
-    /// happens when a volume is renamed or renamed back, or when a file with relative paths moves.
-    fn of_new_mounts(&self, service: &Service) -> Vec<Risk> {
-        let old_service = self.before.service(service.id);
-        let old_volumes = old_service.map(|it| homes::volumes_of_service(self.before, it));
-        let old_volumes = old_volumes.unwrap_or_default();
-
-        let mut volumes = homes::volumes_of_service(self.after, service);
-        let is_relative_path =
-            |it: &TaskVolume<'_>| it.tie == Tie::Home && it.name.kind() == VolumeKind::Bind;
-        volumes.retain(|it| it.source.is_writable || is_relative_path(it));
-        volumes.retain(|it| it.name.kind() != VolumeKind::Device);
-        volumes.retain(|new| old_volumes.iter().all(|old| old.name != new.name));
-
-        let name = &service.spec.name;
-        let risk = |new: TaskVolume<'_>| {
-            let target = new.source.target.to_owned();
-            let has_home = self.before.home(&new.name).is_some();
-            let old = match old_service {
-                Some(_) => self.replaced_in_spec(&old_volumes, &new),
-                None if has_home => None,
-                None => self.replaced_since_removal(name, &new),
-            };
-            if let Some(old) = old {
-                let home = self.nodes_before(&old)?;
-                return Some(Risk::OtherData {
-                    service: name.clone(),
-                    target,
-                    old,
-                    home,
-                    new: new.name,
-                });
-            }
-
-            if has_home || service.spec.mode.is_job() {
-                return None;
-            }
-            let volume = VolumeName::new(new.name.source());
-            let home = self.home_before(&volume)?;
-            Some(Risk::SeparateDirectory {
-                service: name.clone(),
-                volume,
-                home,
-            })
-        };
-        volumes.into_iter().filter_map(risk).collect()
-    }
-
-    /// A service has data, but nothing is mounted where it expects that data, such as after a typo.
-    fn of_removed_mounts(&self, service: &Service) -> Vec<Risk> {
-        let Some(old) = self.before.service(service.id) else {
-            return Vec::new();
-        };
-
-        // A tmpfs does not count. `of_new_mounts` and `of_sent_files` have the other cases.
-        let remaining = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
-        let is_mounted = |target| {
-            remaining.iter().any(|it| it.source.target == target) || has_files_at(service, target)
-        };
-
-        let mut volumes = homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT);
-        volumes.retain(|it| is_data(it) && it.source.is_writable);
-        volumes.retain(|it| it.name.kind() != VolumeKind::Device && !is_mounted(it.source.target));
-
-        let risk = |mounted: TaskVolume<'_>| {
-            let volume = mounted.name;
-            if let Some(home) = self.before.home(&volume)
-                && self.before.phase_on(&volume, home) != Some(VolumeHolderPhase::Kept)
-            {
-                return None;
-            }
-
-            let home = self.nodes_before(&volume)?;
-            Some(Risk::DataNotMounted {
-                service: service.spec.name.clone(),
-                target: mounted.source.target.to_owned(),
-                volume,
-                home,
-            })
-        };
-        volumes.into_iter().filter_map(risk).collect()
-    }
-
-    /// A path of a node gives way to files that are sent along, or the other way round. That can
-    /// happen without a change of the Compose file, such as when a folder grows.
-    fn of_sent_files(&self, service: &Service) -> Vec<Risk> {
-        let Some(old) = self.before.service(service.id) else {
-            return Vec::new();
-        };
+    /// Finds the paths in the container that would lose their data. That happens when a volume is
+    /// renamed or renamed back, when a mount has a typo, or when a file with relative paths moves.
+    fn of_mounts(&self, service: &Service) -> Vec<Risk> {
+        let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
         let mut risks = Vec::new();
 
-        for mounted in homes::volumes(self.before, old, &old.spec.task, FIRST_SLOT) {
-            if has_files_at(service, mounted.source.target) {
-                risks.push(Risk::NowSentAlong {
-                    service: service.spec.name.clone(),
-                    target: mounted.source.target.to_owned(),
-                    volume: mounted.name,
-                });
-            }
-        }
+        for (target, old) in self.expected_data(service, &volumes) {
+            let instead = match volumes.iter().find(|it| it.source.target == target) {
+                Some(new) if new.name == old => continue,
+                Some(new) if new.name.source() == old.source() => {
+                    "a directory of its own on another node".to_owned()
+                }
+                Some(new) => format!("{} at {target}", new.name.describe()),
+                None if has_files_at(service, target) => format!("uploaded files at {target}"),
+                None => format!("no volume at {target}"),
+            };
 
-        for mount in &service.spec.task.container.mounts {
-            let target = mount.target.trim_end_matches('/');
-            if let MountSource::Bind(bind) = &mount.source
-                && has_files_at(old, target)
-            {
-                risks.push(Risk::NoLongerSentAlong {
-                    service: service.spec.name.clone(),
-                    target: target.to_owned(),
-                    path: bind.path.clone(),
-                });
-            }
+            risks.extend(self.nodes_before(&old).map(|nodes| Risk::OtherData {
+                service: service.spec.name.to_string(),
+                instead,
+                data: format!("{} on {nodes}", old.describe()),
+            }));
         }
         risks
     }
 
-    fn replaced_in_spec(&self, old: &[TaskVolume<'_>], new: &TaskVolume<'_>) -> Option<VolumeName> {
-        // With the same text, it is the volume of a new slot.
-        let is_replaced = |it: &&TaskVolume<'_>| {
-            let is_new_slot = it.source.is_per_slot() && it.source.text == new.source.text;
-            is_data(it) && it.source.target == new.source.target && !is_new_slot
-        };
-        old.iter().find(is_replaced).map(|it| it.name.clone())
-    }
+    /// Returns the data that a user expects at each path in the container. `volumes` are those of
+    /// the new spec.
+    fn expected_data<'a>(
+        &'a self,
+        service: &Service,
+        volumes: &[TaskVolume<'a>],
+    ) -> BTreeMap<&'a str, VolumeName> {
+        let old = self.before.service(service.id);
+        let had =
+            old.map_or_default(|it| homes::volumes(self.before, it, &it.spec.task, FIRST_SLOT));
+        let mut expected = BTreeMap::new();
 
-    fn replaced_since_removal(&self, service: &Name, new: &TaskVolume<'_>) -> Option<VolumeName> {
-        let mut with_data = self.before.volumes().filter(|it| it.home.is_some());
-        let had_target = |target: &String| target == new.source.target;
-        let old = with_data.find(|it| it.owners.get(service).is_some_and(had_target));
-        old.map(|it| it.name.clone())
+        for new in volumes.iter().filter(|it| it.is_written_data()) {
+            let is_known = had.iter().any(|it| it.name == new.name);
+            if is_known || self.before.home(&new.name).is_some() || service.spec.mode.is_job() {
+                continue;
+            }
+
+            // It is that of another service with the same path, or of a removed one with this name.
+            let is_expected = |it: &Volume| {
+                let owned_at = it.owners.get(&service.spec.name);
+                it.name.as_str() == new.name.source()
+                    || (old.is_none() && owned_at.is_some_and(|it| it == new.source.target))
+            };
+            let mut with_data = self.before.volumes().filter(|it| it.home.is_some());
+            if let Some(volume) = with_data.find(|it| is_expected(it)) {
+                expected.insert(new.source.target, volume.name.clone());
+            }
+        }
+
+        // A read-only path of the project may be removed, but must not be replaced by accident.
+        let is_replaced = |target| {
+            volumes.iter().any(|it| it.source.target == target) || has_files_at(service, target)
+        };
+        for old in had {
+            let is_data = old.is_written_data() && old.tie != Tie::Shared;
+            if is_data || (old.source.is_relative && is_replaced(old.source.target)) {
+                expected.insert(old.source.target, old.name);
+            }
+        }
+        expected
     }
 
     /// Tasks that write to their node's own copy, and must use the volume's home from now on.
@@ -807,12 +605,11 @@ impl Comparison<'_> {
                 let is_newly_tied = old.tie != Tie::Home && new.tie == Tie::Home;
                 let is_at_home = self.after.home(&new.name) == Some(node);
                 if is_newly_tied && !is_at_home && new.source.is_writable {
-                    let task = lookup::slot_name(self.after, task);
                     let node = lookup::node_name(self.after, node);
-                    risks.push(Risk::CopyLeftBehind {
-                        task,
-                        volume: new.name,
-                        node,
+                    risks.push(Risk::OtherData {
+                        service: lookup::slot_name(self.after, task),
+                        instead: "the copy on the primary node".to_owned(),
+                        data: format!("{} on {node}", new.name.describe()),
                     });
                 }
             }
@@ -862,11 +659,6 @@ impl Comparison<'_> {
     }
 }
 
-/// Whether a task would miss what is in the volume. A user can declare it as scratch space.
-fn is_data(volume: &TaskVolume<'_>) -> bool {
-    volume.tie == Tie::Home || (volume.tie == Tie::EachNode && volume.is_written_data())
-}
-
 fn file_name(path: &VolumeName) -> Option<&str> {
     path.source().rsplit('/').next()
 }
@@ -875,14 +667,6 @@ fn file_name(path: &VolumeName) -> Option<&str> {
 fn has_files_at(service: &Service, target: &str) -> bool {
     let mut config_refs = service.spec.task.container.config_refs.iter();
     config_refs.any(|it| it.kind == ConfigKind::Files && it.target == target)
-}
-
-fn replicas_max(service: &Service) -> u32 {
-    match (&service.spec.autoscale, service.spec.mode) {
-        (Some(autoscale), _) => autoscale.max,
-        (None, Mode::Replicated { replicas }) => replicas,
-        (None, Mode::ReplicatedJob { .. } | Mode::Global | Mode::GlobalJob) => 0,
-    }
 }
 
 /// Whether the task is live, and its slot is not about to be removed.
@@ -909,8 +693,7 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
                 Availability::Pause => has_task(),
                 Availability::Drain => false,
             };
-            let is_allowed = |it: &TaskVolume<'_>| it.tie.allows(node.id, state.home(&it.name));
-            is_available && spec.allows(node) && volumes.iter().all(is_allowed)
+            is_available && spec.allows(node)
         };
         let has_node = state.nodes().any(|it| is_suitable(it));
         return (!has_node).then(|| "no other node is available and suitable".to_owned());

@@ -1,7 +1,10 @@
 //! Requests for services: create, scale, update, roll back and remove.
 
 use super::spec::check_spec;
-use super::{Answer, autoscaling, bypasses, configs, conflict, invalid, name_exists, networks};
+use super::{
+    Answer, autoscaling, bypasses, configs, conflict, invalid, name_exists, networks,
+    volume_policies,
+};
 use crate::state::change::Change;
 use crate::state::{State, lookup, obstacles};
 use common::container::ContainerNetwork;
@@ -139,6 +142,8 @@ pub fn scale(state: &State, scales: &[(String, u32)]) -> Answer<Vec<Change>> {
         });
         changes.extend(autoscaling::pause(service));
     }
+
+    volume_policies::check(state, &state.dry_run(changes.clone())?)?;
     Ok(changes)
 }
 

@@ -350,7 +350,7 @@ impl State {
         let is_saved = |it: &Volume| it.home.is_some() && volume_groups::is_copyable(self, it);
         let not_saved = self
             .volumes()
-            .filter(|it| it.name.kind() != VolumeKind::Device && !is_saved(it))
+            .filter(|it| it.is_data() && !is_saved(it))
             .filter(|it| self.services_with_volume(&it.name).next().is_some())
             .filter(|it| !it.holders.is_empty());
         let mut names: BTreeSet<VolumeName> = not_saved.map(|it| it.name.clone()).collect();

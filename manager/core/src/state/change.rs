@@ -314,12 +314,6 @@ pub enum VolumeChange {
     },
     /// A user has confirmed that this container writes to the data of the service.
     AcceptWriter { service: Name, container: String },
-    /// The node of the service's task has files at a path that the task only reads.
-    InputFound {
-        service: Name,
-        path: VolumeName,
-        node: NodeId,
-    },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
     /// The node has files in this instance of a named volume.

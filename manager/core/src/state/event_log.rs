@@ -361,7 +361,6 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             );
             entry(ObjectKind::Task, "move", task).with(detail)
         }
-        VolumeChange::InputFound { .. } => return None,
         VolumeChange::Adopt {
             volume,
             service,

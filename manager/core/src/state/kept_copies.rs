@@ -135,7 +135,7 @@ impl State {
     pub fn kept_in_place(&self, volume: &Volume, node: NodeId) -> Option<Kept> {
         let holder = volume.holders.get(&node)?;
         let is_candidate = holder.phase == VolumeHolderPhase::Kept
-            && volume.name.kind() != VolumeKind::Device
+            && volume.is_data()
             && volume.home_node() != Some(node);
         if !is_candidate {
             return None;

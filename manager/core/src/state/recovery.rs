@@ -14,7 +14,7 @@ use super::outcome::Conflict;
 use super::volume_groups;
 use common::volume::kept::{KEPT_FOR, Kept, KeptReason};
 use common::volume::replication::{Replication, ReplicationStep};
-use common::volume::{Volume, VolumeHolderPhase, VolumeKind, VolumeName, VolumeOptions};
+use common::volume::{Volume, VolumeHolderPhase, VolumeName, VolumeOptions};
 use common::{NodeId, ReplicationId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,7 +148,7 @@ impl State {
 
         let volumes: BTreeSet<VolumeName> = self
             .volumes()
-            .filter(|it| it.home.is_some() && it.name.kind() != VolumeKind::Device)
+            .filter(|it| it.home.is_some() && it.is_data())
             .map(|it| it.name.clone())
             .collect();
         self.tables.recovery = (!volumes.is_empty()).then(|| {

@@ -107,7 +107,7 @@ pub fn is_copyable(state: &State, volume: &Volume) -> bool {
         Some(_) => !state.volumes().any(|it| share_files(volume, it)),
         None => options.driver_options.is_empty(),
     };
-    volume.name.kind() != VolumeKind::Device && is_local && is_own_folder
+    volume.is_data() && is_local && is_own_folder
 }
 
 /// Whether two volumes have the same folder on their home, or one is inside the other.
@@ -122,6 +122,7 @@ pub(crate) fn share_files(one: &Volume, other: &Volume) -> bool {
 fn path_on_node(volume: &Volume) -> Option<&Path> {
     match volume.name.kind() {
         VolumeKind::Named => bound_folder(&volume.options.driver_options).map(Path::new),
+        VolumeKind::Bind if volume.is_input => None,
         VolumeKind::Bind => Some(Path::new(volume.name.source())),
         VolumeKind::Device => None,
     }
@@ -267,7 +268,7 @@ impl Graph {
 
         for volume in state
             .volumes()
-            .filter(|it| it.name.kind() == VolumeKind::Bind)
+            .filter(|it| it.name.kind() == VolumeKind::Bind && it.is_data())
         {
             let parents = parent_paths(volume.name.source()).map(VolumeName::new);
             for parent in parents.filter(|it| state.home(it) == volume.home_node()) {

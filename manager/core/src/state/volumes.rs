@@ -10,7 +10,7 @@ use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::outcome::{Conflict, Event, Outcome};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
-use common::service::{Service, ServiceSpec, UPDATE_HOOK_LABEL};
+use common::service::{Mode, Service, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::task::{Task, TaskState};
 use common::volume::kept::KeptReason;
 use common::volume::replication::ReplicationStep;
@@ -182,6 +182,7 @@ impl State {
 struct Mounted {
     name: VolumeName,
     tie: Tie,
+    is_input: bool,
     options: VolumeOptions,
 }
 
@@ -195,6 +196,7 @@ impl From<&TaskVolume<'_>> for Mounted {
         Mounted {
             name: volume.name.clone(),
             tie: volume.tie,
+            is_input: volume.is_input(),
             options,
         }
     }
@@ -239,17 +241,6 @@ impl State {
                 }
             }
             VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes)?,
-            VolumeChange::InputFound {
-                service,
-                path,
-                node,
-            } => {
-                let inputs = Arc::make_mut(&mut self.tables.local_inputs);
-                inputs
-                    .entry(service.clone())
-                    .or_default()
-                    .insert(path.clone(), *node);
-            }
             VolumeChange::Adopt {
                 volume,
                 service,
@@ -464,7 +455,7 @@ impl State {
         // when a service is scaled down, so it comes first.
         let mut tasks: Vec<Arc<Task>> = self
             .tasks_of(id)
-            .filter(|it| it.is_live())
+            .filter(|it| it.is_live() && service.spec.mode != Mode::Replicated { replicas: 0 })
             .cloned()
             .collect();
         tasks.sort_by_key(|it| (it.slot, it.created.at));
@@ -482,14 +473,14 @@ impl State {
             .iter()
             .filter(|it| it.name.kind() == VolumeKind::Bind);
         let tied = paths.filter(|it| it.tie == Tie::Home && !it.source.is_relative);
-        let recorded = tied.filter_map(|it| self.volume(&it.name));
-        let separate = recorded.filter(|it| self.is_out_of_reach(it, service));
-        let separate: Vec<VolumeName> = separate
-            .map(|it| VolumeName::of_service(&service.spec.name, it.name.source()))
-            .collect();
 
-        for name in separate {
-            self.add_record(&name, &VolumeOptions::default());
+        for volume in tied {
+            let recorded = self.volume(&volume.name);
+            if recorded.is_some_and(|it| self.is_out_of_reach(it, service)) {
+                let own = VolumeName::of_service(&service.spec.name, volume.name.source());
+                let record = self.add_record(&own, &VolumeOptions::default());
+                record.is_input = !volume.source.is_writable && volume.policy.is_none();
+            }
         }
     }
 
@@ -529,20 +520,14 @@ impl State {
 
     fn record_owner(&mut self, service: &Service) {
         let name = &service.spec.name;
-        let is_single = service.spec.mode.slot_count() == 1 || service.spec.autoscale.is_some();
 
         for volume in homes::volumes_of_service(self, service) {
-            let target = volume.source.target.to_owned();
-            let recorded = self.volume(&volume.name);
-            let has_data_here =
-                recorded.is_some_and(|it| it.owners.contains_key(name) && it.home.is_some());
-
-            // Several replicas that only join the data of another service do not own it.
-            let is_claimed = is_single || volume.policy.is_some() || volume.source.is_relative;
-            if homes::is_owned_by(service, &volume) && (is_claimed || has_data_here) {
+            if homes::is_owned_by(service, &volume) {
                 let Mounted { options, .. } = Mounted::from(&volume);
                 let record = self.add_record(&volume.name, &options);
-                record.owners.insert(name.clone(), target);
+                record
+                    .owners
+                    .insert(name.clone(), volume.source.target.to_owned());
             } else if let Some(recorded) = self.volume_mut(&volume.name) {
                 recorded.owners.remove(name);
             }
@@ -570,12 +555,12 @@ impl State {
     }
 
     /// Records the homes for a task that was placed before it had ties. The scheduler has not
-    /// looked for the data then, so the node of a task that only reads says nothing about it.
+    /// looked for the data then, so a reader's node says nothing about what others have written.
     pub(super) fn record_writer(&mut self, task: &Task) {
         let volumes = homes::volumes_of_task(self, task);
         let written = volumes
             .iter()
-            .filter(|it| it.source.is_writable)
+            .filter(|it| it.source.is_writable || it.is_input())
             .map(Mounted::from)
             .collect();
         self.record_homes(task, written);
@@ -586,10 +571,18 @@ impl State {
             return;
         };
 
-        for Mounted { name, tie, options } in volumes {
+        for Mounted {
+            name,
+            tie,
+            is_input,
+            options,
+        } in volumes
+        {
             let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
             if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
+                let is_new = self.volume(&name).is_none();
                 let volume = self.add_holder(&name, &options, node, VolumeHolderPhase::Expected);
+                volume.is_input |= is_new && is_input;
                 volume.home = Some(Home {
                     node,
                     reason: HomeReason::FirstTask,
@@ -604,7 +597,10 @@ impl State {
             return;
         }
 
-        for Mounted { name, tie, options } in self.mounted_by(task) {
+        for Mounted {
+            name, tie, options, ..
+        } in self.mounted_by(task)
+        {
             // A path is only worth a record if some task is tied to it.
             let is_recorded = name.kind() == VolumeKind::Named || self.volume(&name).is_some();
             if is_recorded && tie != Tie::Shared {
@@ -671,7 +667,6 @@ impl State {
         }
         if self.service_named(spec.name.as_str()).is_none() {
             Arc::make_mut(&mut self.tables.accepted_writers).remove(&spec.name);
-            Arc::make_mut(&mut self.tables.local_inputs).remove(&spec.name);
         }
         self.drop_unused_records();
     }
@@ -724,6 +719,18 @@ impl State {
         }
     }
 
+    /// An input ends with its service. If another service begins to write to the same directory,
+    /// both share that record instead, and so move together.
+    fn is_obsolete_input(&self, volume: &Volume) -> bool {
+        if !volume.is_input {
+            return false;
+        }
+
+        let home_of_data = self.home(&VolumeName::new(volume.name.source()));
+        let is_written = home_of_data.is_some() && home_of_data == volume.home_node();
+        is_written || self.services_with_volume(&volume.name).next().is_none()
+    }
+
     /// A record without a copy is only needed while a service waits to create the volume.
     pub(super) fn drop_unused_records(&mut self) {
         let is_awaited = |volume: &Volume| {
@@ -737,9 +744,10 @@ impl State {
             self.replications_of(&volume.name)
                 .any(|it| it.step != ReplicationStep::Removing)
         };
-        let unused = self
-            .volumes()
-            .filter(|it| it.holders.is_empty() && !has_copy(it) && !is_awaited(it));
+        let unused = self.volumes().filter(|it| {
+            (it.holders.is_empty() && !has_copy(it) && !is_awaited(it))
+                || self.is_obsolete_input(it)
+        });
 
         for name in unused.map(|it| it.name.clone()).collect::<Vec<_>>() {
             self.tables.volumes.remove(&name);

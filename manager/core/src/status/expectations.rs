@@ -111,7 +111,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         addresses: _,
         logins: _,
         accepted_writers: _,
-        local_inputs: _,
         // These are settings and records.
         version: _,
         clock: _,

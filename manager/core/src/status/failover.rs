@@ -3,7 +3,6 @@
 use super::{ClusterView, causes};
 use crate::planner::draft::Draft;
 use crate::planner::eviction::{self, Failover};
-use crate::planner::local_inputs::LocalInputs;
 use crate::planner::outage;
 use crate::planner::scheduler::stack_affinity::depends_on_data_of;
 use common::Timestamp;
@@ -20,15 +19,10 @@ pub(super) fn of_task(view: ClusterView<'_>, task: &Task, node: &Node) -> Option
 
     view.with_draft(|draft| {
         let remark = match eviction::failover(draft, service, task, node) {
-            Failover::Now => return None,
             Failover::Never if depends_on_data_of(draft, service, node.id) => {
                 "waits for its node, which has the data of a service in its `depends_on`".to_owned()
             }
-            Failover::Never => {
-                let inputs = LocalInputs::of(draft, service, &service.spec.task);
-                let path = inputs.missing_on_all_nodes(draft)?;
-                format!("waits for its node, because no other has the files in {path}")
-            }
+            Failover::Now | Failover::Never => return None,
             Failover::At(at) => {
                 let left = seconds_until(draft, at);
                 format!("waits {left} s for its node, because the job may still run")

@@ -467,13 +467,6 @@ fn of_fencing(
         return Some(group_problem(ProblemKind::Standby, group, summary));
     }
 
-    if let Some(path) = input_missing_on_all_standbys(view, group) {
-        let summary = format!(
-            "{name} cannot fail over automatically: no node with a standby has the files in {path}"
-        );
-        return Some(group_problem(ProblemKind::Standby, group, summary));
-    }
-
     if let Some(obstacle) = container_on_all_standbys(view, group) {
         let summary = format!("{name} cannot fail over automatically: {obstacle}");
         let advice = "stop that container, or give it other data".to_owned();
@@ -522,16 +515,6 @@ pub(super) fn problem_of_few_managers(problems: &[Problem]) -> Option<Problem> {
         summary,
         "skep node promote --help",
     ))
-}
-
-fn input_missing_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Option<VolumeName> {
-    view.with_draft(|draft| {
-        let mut missing = None;
-        for standby in group.standbys(view.state) {
-            missing = Some(target::missing_input(draft, group, standby.target)?);
-        }
-        missing
-    })
 }
 
 fn container_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Obstacle> {

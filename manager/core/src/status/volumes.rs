@@ -133,19 +133,14 @@ fn location(
         place += &format!("; last backup {}", rfc3339(snapshot.time));
     }
 
-    let has_several_replicas =
-        !service.spec.has_single_replica() && !service.spec.mode.is_per_node();
     let mut explanation = match volume.tie {
-        Tie::Home => place + &remark_on_replicas(state, service, volume),
-        Tie::PreferHome => format!("{place}; on another node, a task starts without the data"),
-        // A task cannot lose data in files that it only reads.
-        Tie::PreferContent => return None,
+        Tie::Home => place + &remark_on_replicas(service, volume),
         Tie::EachNode | Tie::Shared if !volume.source.is_writable => return None,
         // It is listed with those of the other replicas.
-        Tie::EachNode if volume.source.is_anonymous() && has_several_replicas => {
+        Tie::EachNode if volume.source.is_anonymous() && service.spec.has_several_replicas() => {
             return None;
         }
-        Tie::EachNode | Tie::AvoidHome => "each node has its own data".to_owned(),
+        Tie::EachNode => "each node has its own data".to_owned(),
         Tie::Shared if service.spec.task.at_most_one => {
             "shared storage; a task starts only after the previous one has stopped".to_owned()
         }
@@ -187,17 +182,12 @@ fn remark_on_order(service: &Service) -> &'static str {
 }
 
 /// Returns a remark on what the home means for a service with several tasks.
-fn remark_on_replicas(state: &State, service: &Service, volume: &TaskVolume<'_>) -> String {
-    let is_single = service.spec.mode.slot_count() <= 1 && !service.spec.scales_out();
-    if is_single || volume.source.is_per_slot() {
-        return String::new();
-    }
-
-    let of_second = homes::volumes(state, service, &service.spec.task, homes::SECOND_SLOT);
-    let is_shared = |it: &TaskVolume<'_>| it.name == volume.name && it.tie != Tie::AvoidHome;
-    if of_second.iter().any(is_shared) {
-        "; all replicas run there".to_owned()
-    } else {
+fn remark_on_replicas(service: &Service, volume: &TaskVolume<'_>) -> String {
+    if !service.spec.has_several_replicas() || volume.source.is_per_slot() {
+        String::new()
+    } else if volume.source.is_anonymous() {
         format!("; only {}.1 has this data", service.spec.name)
+    } else {
+        "; all replicas run there".to_owned()
     }
 }

@@ -167,9 +167,9 @@ fn a_task_needs_the_files_that_it_reads_but_not_its_scratch_space() {
         "#]],
     );
     with_three_managers(
-        &format!("{web}\n files b /srv/site\n plan\n forecast a"),
+        &format!("{web}\n files b /srv/site\n update web shared=/srv/site\n plan\n forecast a"),
         expect![[r#"
-            web is back within 40 seconds, without the data on that node
+            web is back within 40 seconds, if the new node has /srv/site, without the data on that node
         "#]],
     );
 }

@@ -1,7 +1,8 @@
 //! Homes: which mounts tie a task to a node, and what a user must confirm.
 
-use crate::world::{check, last_output, play};
+use crate::world::{after, check, last_output, play};
 use expect_test::expect;
+use manager_core::state::volume_groups;
 
 #[test]
 fn only_data_keeps_a_task_on_a_node_that_is_down() {
@@ -42,11 +43,7 @@ fn only_data_keeps_a_task_on_a_node_that_is_down() {
             --
             nas.1 on a shutdown
             nas.1 on b new
-            next plan in 86399997 ms
-            reader reads /etc/app on b
-            reader.1 new
-            reader.1 on a shutdown
-            reader.1 on b placed
+            next plan in 86399999 ms
             scratch.1 on a shutdown
             scratch.1 on b new
             system.1 on a shutdown
@@ -73,9 +70,9 @@ fn the_first_task_goes_to_the_node_with_content() {
             /srv/db exists on b
             db.1 new
             db.1 on b placed
-            reader reads /etc/app on c
             reader.1 new
             reader.1 on c placed
+            reader:/etc/app exists on c
             stick.1 new
             stick.1 on c placed
             stick:/dev/ttyUSB0 exists on c
@@ -118,7 +115,7 @@ fn services_that_share_data_are_placed_for_all_of_them() {
         "node a
          node b
          node c
-         deploy c app replicas=1 volume=html + web replicas=2 volume=html:ro,./nginx.conf:ro + db replicas=1 volume=rows + backup replicas=1 volume=html:ro,rows:ro
+         deploy c app replicas=1 volume=html + web replicas=2 volume=html:ro,./nginx.conf:ro strict=html + db replicas=1 volume=rows + backup replicas=1 volume=html:ro,rows:ro
          plan
          locations web",
         expect![[r#"
@@ -169,7 +166,7 @@ fn services_that_constraints_keep_apart_have_a_directory_each() {
             --
             --
             --
-            asks: third must not run on a, which has the data of bind mount /data, so it gets a directory of its own on another node
+            asks: third would start with a directory of its own on another node, not with the data in bind mount /data on a
             --
             /data: home on a
             standby:/data: home on b
@@ -198,7 +195,7 @@ fn a_deployment_on_another_manager_moves_nothing() {
             asks nothing
             --
             --
-            asks: db has its data in bind mount /db on b, but would start with bind mount /other/db at /data1
+            asks: db would start with bind mount /other/db at /data1, not with the data in bind mount /db on b
         "#]],
     );
 }
@@ -243,67 +240,114 @@ fn a_stack_that_is_deployed_again_with_another_path_asks() {
             db.1 removed
             service db dropped
             --
-            asks: db has its data in bind mount /db on a, but would start with bind mount /other/db at /data1
+            asks: db would start with bind mount /other/db at /data1, not with the data in bind mount /db on a
         "#]],
     );
 }
 
 #[test]
-fn scaling_keeps_the_data_with_the_first_replica() {
-    check(
+fn scaling_between_one_replica_and_several_needs_a_policy() {
+    const REFUSES: &str = "refuses: db needs a policy";
+    const ASKS: &str = "asks: several replicas of db would write to";
+    const PASSES: &str = "asks nothing";
+
+    for (settings, change, expected) in [
+        ("replicas=1 volume=data", "replicas=3", REFUSES),
+        ("replicas=1 volume=/srv/db", "replicas=3", REFUSES),
+        ("replicas=1 volume=/mnt/films:ro", "replicas=3", REFUSES),
+        ("replicas=1 volume=./db", "replicas=3", REFUSES),
+        ("replicas=1 volume=anonymous", "replicas=3", REFUSES),
+        ("replicas=1 volume=plugin", "replicas=3", REFUSES),
+        ("replicas=1 device=/dev/ttyUSB0", "replicas=3", REFUSES),
+        ("replicas=3 volume=data", "replicas=1", REFUSES),
+        ("replicas=2 volume=data:strict", "volume=data", REFUSES),
+        ("replicas=1 volume=data", "replicas=3 strict=data", ASKS),
+        ("replicas=1 volume=/nas:shared", "replicas=3", ASKS),
+        ("replicas=1 volume=data", "replicas=3 scratch=data", PASSES),
+        ("replicas=3 volume=data", "replicas=1 scratch=data", PASSES),
+        (
+            "replicas=1 volume=shard-{{.Task.Slot}}",
+            "replicas=3",
+            PASSES,
+        ),
+        ("replicas=1 volume=/etc/localtime", "replicas=3", PASSES),
+        ("replicas=1 volume=data", "replicas=0", PASSES),
+        ("replicas=3 volume=data", "replicas=0", PASSES),
+        ("replicas=3 volume=data", "replicas=2", PASSES),
+    ] {
+        let output = last_output(&format!(
+            "node a
+             node b
+             files a /dev/ttyUSB0 /mnt/films
+             service db {settings}
+             settle
+             asks update db {change}"
+        ));
+        assert!(
+            output.starts_with(expected),
+            "{settings}, {change}: {output}"
+        );
+    }
+}
+
+#[test]
+fn a_detour_to_several_replicas_needs_a_policy_too() {
+    let output_of = |first: &str, commands: &str| {
+        last_output(&format!(
+            "node a
+             node b
+             service db {first}
+             settle
+             {commands}"
+        ))
+    };
+    let via_zero = "scale db 0\n settle\n asks scale db 3";
+    let via_removal = "remove db\n settle\n asks service db replicas=3 volume=data";
+
+    expect![[r#"
+        refuses: db needs a policy for volume data to run several replicas, because the data is only on a
+        Choose `strict` to run all replicas on the node with the data, `none` to give each node its own copy, or `shared` if every node mounts the same storage.
+        Set `x-volume-policy` in the Compose file, or pass `--volume-policy data=POLICY` to `skep service create` or `skep service update`."#]].assert_eq(&output_of("replicas=1 volume=data", via_removal));
+    assert!(output_of("replicas=1 volume=data", via_zero).starts_with("refuses"));
+    assert!(output_of("replicas=1 volume=/films:ro", via_zero).starts_with("refuses"));
+    assert_eq!(
+        output_of("replicas=3 volume=data", via_zero),
+        "asks nothing"
+    );
+}
+
+#[test]
+fn replicas_need_a_policy_for_data_that_pins_another_service() {
+    let deployed = |services: &str| last_output(&format!("node a\n asks deploy a {services}"));
+    let app = "app replicas=1 volume=html,/srv/www";
+
+    for (web, is_refused) in [
+        ("replicas=2 volume=html:ro", true),
+        ("replicas=2 volume=/srv/www/public:ro", true),
+        ("replicas=2 volume=html:ro strict=html", false),
+        ("replicas=2 volume=other", false),
+        ("global volume=html:ro", false),
+    ] {
+        let output = deployed(&format!("{app} + web {web}"));
+        let names_app = output.contains("because app uses the same data");
+        assert_eq!(names_app, is_refused, "{web}: {output}");
+    }
+}
+
+#[test]
+fn a_rollback_keeps_the_policy_that_the_replicas_need() {
+    let output = last_output(
         "node a
          node b
          service db replicas=1 volume=data
          settle
-         asks scale db 3
+         update db replicas=2 strict=data image=web:2
          settle
-         locations db
-         db.1 failed
-         asks scale db 1
-         advance 10s
+         rollback db
          settle
-         copies
-         remove-volume data a
-         remove-volume data b
-         volumes b
-         plan
-         copies",
-        expect![[r#"
-            db.1 on a new
-            --
-            --
-            asks: db keeps its data in volume data on a. Only db.1 has it: further replicas start without it, on other nodes. If all replicas can write to the same files, set the volume policy `strict`; if the data is only a cache, `none`
-            --
-            db.2 on b new
-            db.3 on b new
-            --
-            --
-            --
-            volume data: on a, where its first task was placed; only db.1 has this data
-            --
-            asks nothing
-            --
-            db.1 on a new
-            db.2 on b remove
-            db.3 on b remove
-            --
-            --
-            db.3 removed
-            --
-            db.2 removed
-            --
-            data: home on a
-            data: kept on b
-            --
-            volume data is in use by db: remove it from the service, and wait until the tasks with it have stopped
-            --
-            asks: this removes the copy 155h6bnancrpd on b, found on another node than the home, which may have data that is nowhere else
-            --
-            data gone from b
-            --
-            data: home on a
-        "#]],
+         locations db",
     );
+    assert!(output.ends_with("all replicas run there"), "{output}");
 }
 
 #[test]
@@ -632,7 +676,7 @@ fn a_volume_that_a_new_machine_creates_is_not_taken_for_the_lost_one() {
 }
 
 #[test]
-fn a_migration_does_not_pin_replicas_that_have_data_on_each_node() {
+fn a_job_does_not_pin_replicas_that_have_data_on_each_node() {
     check(
         "node a
          node b
@@ -653,6 +697,7 @@ fn a_migration_does_not_pin_replicas_that_have_data_on_each_node() {
             --
             --
             migrate.1 on a new
+            static exists on a
             --
         "#]],
     );
@@ -773,7 +818,7 @@ fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
             db.1 on a new
             --
             --
-            asks: db has its data in volume data on a, but would start with volume data2 at /data1
+            asks: db would start with volume data2 at /data1, not with the data in volume data on a
             --
             db.1 on a prepared
             next plan in 599999 ms
@@ -786,7 +831,7 @@ fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
             --
             next plan in 5000 ms
             --
-            asks: db has its data in volume data2 on a, but would start with volume data at /data1
+            asks: db would start with volume data at /data1, not with the data in volume data2 on a
             --
             db.1 on a prepared
             next plan in 599999 ms
@@ -799,7 +844,7 @@ fn going_back_to_an_old_volume_or_losing_a_mount_asks() {
             --
             next plan in 5000 ms
             --
-            asks: db has its data in volume logs on a, but would no longer have it at /data2
+            asks: db would start with no volume at /data2, not with the data in volume logs on a
         "#]],
     );
 }
@@ -815,7 +860,7 @@ fn a_name_for_an_anonymous_volume_asks() {
             db.1 on a new
             --
             --
-            asks: db has its data in volume db-anonymous-data1 on a, but would start with volume data at /data1
+            asks: db would start with volume data at /data1, not with the data in volume db-anonymous-data1 on a
         "#]],
     );
 }
@@ -929,7 +974,7 @@ fn another_volume_asks_also_if_each_node_has_its_own_data() {
              settle
              asks update db volume=other"
         ));
-        let question = format!("db has its data in volume {name} on a and 1 more");
+        let question = format!("not with the data in volume {name} on a and 1 more");
         assert!(output.contains(&question), "{output}");
     }
 }
@@ -941,6 +986,7 @@ fn further_replicas_have_anonymous_volumes_of_their_own() {
             "{WITH_VOLUME_OF_IMAGE}
              images b db:1=/rows
              asks scale db 2
+             asks update db replicas=2 scratch=db-anonymous-rows
              settle
              locations db"
         ),
@@ -952,12 +998,17 @@ fn further_replicas_have_anonymous_volumes_of_their_own() {
             the image of db.1 declares {"/rows"}
             --
             --
-            asks: db keeps its data in volume db-anonymous-rows on a. Only db.1 has it: each further replica starts with an empty volume of its own
+            refuses: db needs a policy for volume db-anonymous-rows to scale between one replica and several
+            Replicas can't share an anonymous volume. If it's only a cache, mount a tmpfs at /rows or pass `--volume-policy db-anonymous-rows=none`.
+            Otherwise mount it there by its name, and set its `x-volume-policy`.
+            --
+            asks nothing
             --
             db.2 on b new db:1
+            next plan in 599999 ms
             --
+            next plan in 5000 ms
             --
-            volume db-anonymous-rows: on a, where its first task was placed; only db.1 has this data
             anonymous volume /rows: each replica has its own, which is kept in updates, but not in a failover
         "#]],
     );
@@ -971,7 +1022,7 @@ fn the_node_of_a_reader_does_not_become_the_home() {
          files b /srv/www
          deploy a web replicas=2 volume=/srv/www:ro
          settle
-         deploy a editor replicas=1 volume=/srv/www + web replicas=2 volume=/srv/www:ro image=web:2
+         deploy a editor replicas=1 volume=/srv/www + web replicas=2 volume=/srv/www:ro strict=/srv/www image=web:2
          plan
          copies",
         expect![[r#"
@@ -1125,32 +1176,65 @@ fn a_database_does_not_wait_until_its_home_is_stable() {
 }
 
 #[test]
-fn a_reader_moves_only_to_a_node_with_its_files() {
+fn a_path_that_is_only_read_pins_its_task_but_is_never_copied() {
+    let player = |films: &str| {
+        format!(
+            "node a
+             node b
+             files a /mnt/films
+             service player replicas=1 volume=settings,/mnt/films:ro {films}
+             settle
+             files b /mnt/films"
+        )
+    };
+    let copied = |films: &str| {
+        let groups = volume_groups::groups(&after(&player(films)).state);
+        Vec::from_iter(groups[0].volumes.iter().map(ToString::to_string))
+    };
+    assert_eq!(copied(""), ["settings"]);
+    assert_eq!(copied("strict=/mnt/films"), ["/mnt/films", "settings"]);
+
+    let removed = format!("{}\n remove player\n settle\n copies", player(""));
+    assert_eq!(last_output(&removed), "settings: home on a");
+}
+
+#[test]
+fn readers_of_one_path_are_independent_until_a_service_writes_there() {
     check(
         "node a
          node b
-         files a /mnt/films
-         service player replicas=1 volume=/mnt/films:ro
+         files a /certs
+         files b /certs
+         service one replicas=1 volume=/certs:ro constraint=node.hostname==a
+         service two replicas=1 volume=/certs:ro constraint=node.hostname==b
          settle
-         down a
-         plan
-         status player
-         files b /mnt/films
-         plan",
+         copies
+         service renewal replicas=1 volume=/certs constraint=node.hostname==a
+         settle
+         copies
+         locations two",
         expect![[r#"
-            player reads /mnt/films on a
-            player.1 new
-            player.1 on a placed
+            one.1 new
+            one.1 on a placed
+            one:/certs exists on a
+            two.1 new
+            two.1 on b placed
+            two:/certs exists on b
             --
             --
             --
-            0 of 1, progressing: player.1: on a, which is down: waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s)
-              player.1: on a, which is down (waits for its node, because no other has the files in /mnt/films: its heartbeats stopped (noticed after 2.0 s))
+            one:/certs: home on a
+            two:/certs: home on b
             --
-            next plan in 86399998 ms
-            player reads /mnt/films on b
-            player.1 on a shutdown
-            player.1 on b new
+            /certs exists on a
+            renewal.1 new
+            renewal.1 on a placed
+            --
+            --
+            /certs: home on a
+            two:/certs: home on b
+            --
+            bind mount /certs: on b, where it existed before its first task
         "#]],
     );
 }
@@ -1170,14 +1254,14 @@ fn a_reader_waits_for_a_disk_that_is_not_mounted() {
          files a /mnt/films
          plan",
         expect![[r#"
-            player reads /mnt/films on a
             player.1 new
             player.1 on a placed
+            player:/mnt/films exists on a
             --
             --
             --
             player.1 new
-            player.1 waits: no suitable node: 2 without the files in /mnt/films
+            player.1 waits: no suitable node: 1 missing bind mount /mnt/films (is its disk mounted? `skep why` shows how else to go on), 1 not the home of bind mount /mnt/films (it is on a)
             --
             player.1 on a placed
         "#]],
@@ -1195,25 +1279,5 @@ fn a_new_home_for_a_part_of_a_group_names_the_rest() {
          plan
          asks set-home rows b",
     );
-    assert!(output.contains("uploads stays on a"), "{output}");
-}
-
-#[test]
-fn data_is_offered_a_move_to_the_node_with_the_files_that_its_task_reads() {
-    let output = play(
-        "node a
-         files a /mnt/films
-         service player replicas=1 volume=settings,/mnt/films:ro
-         settle
-         volumes a settings
-         node b
-         volumes b
-         files a
-         files b /mnt/films
-         plan
-         player.1 rebooted
-         plan
-         remedies player",
-    );
-    assert!(output.contains("skep volume mv settings b"), "{output}");
+    assert!(output.contains("but volume uploads is on a"), "{output}");
 }

@@ -214,17 +214,14 @@ fn by_default_only_single_tasks_are_bound_to_a_volume() {
          node b
          service each replicas=2 volume=own
          service all replicas=2 volume=one:strict
-         service drawn replicas=1 volume=mine:preferred
          settle
          down a
          plan",
         expect![[r#"
             all.1 on a new
             all.2 on a new
-            drawn.1 on b new
             each.1 on a new
             each.2 on b new
-            --
             --
             --
             --
@@ -384,7 +381,7 @@ fn the_last_replica_stays_on_its_node() {
          node c
          service db replicas=1 volume=data
          settle
-         scale db 3
+         update db replicas=3 strict=data
          settle
          scale db 1
          settle
@@ -394,13 +391,17 @@ fn the_last_replica_stays_on_its_node() {
             db.1 on a new
             --
             --
-            db.2 on b new
-            db.3 on c new
+            db.2 on a new
+            db.3 on a new
+            next plan in 599999 ms
             --
+            next plan in 600000 ms
             --
+            next plan in 5000 ms
             --
-            db.2 on b remove
-            db.3 on c remove
+            db completed
+            db.2 on a remove
+            db.3 on a remove
             --
             db.3 removed
             --

@@ -12,7 +12,7 @@ use common::stack::StackSpec;
 use common::task::{Slot, TaskState};
 use common::volume::standby::StandbyPolicy;
 use common::volume::writers::{RunningWriter, WritableMount};
-use common::volume::{VolumeName, anonymous};
+use common::volume::{VolumeName, VolumePolicy, anonymous};
 use common::{IdGen, Name, NodeId};
 use manager_core::requests::replications;
 use manager_core::requests::stacks;
@@ -92,6 +92,10 @@ fn only_the_first_replica_has_the_anonymous_volume() {
 
     let mut scaled = case.stack();
     scaled.services[0].mode = Mode::Replicated { replicas: 3 };
+    let task = Arc::make_mut(&mut scaled.services[0].task);
+    task.volume_policies
+        .insert(ANONYMOUS.to_owned(), VolumePolicy::None);
+
     let changes = case.deployment(scaled);
     case.world.commit_unconditionally(changes);
 

@@ -152,11 +152,13 @@ impl Case {
     /// The service is scaled down while its first replica does not run.
     fn scale_up_and_down(&mut self, node: NodeId) {
         let service = self.kind.service();
-        let up = requests::scale(self.state(), &[(service.clone(), 3)]).expect("it exists");
-        let risks = risks::of_changes(self.state(), &up);
-        self.expect_confirmation(&risks, self.kind != Kind::PerSlot);
-        if databases::may_scale(&self.world, &service, 3) {
-            self.commit(up);
+        let up = requests::scale(self.state(), &[(service.clone(), 3)]);
+
+        let needs_policy = !matches!(self.kind, Kind::PerSlot | Kind::Shared);
+        assert_eq!(up.is_err(), needs_policy, "{}: {up:?}", self.name());
+        if let Ok(changes) = up {
+            let risks = self.commit(changes);
+            self.expect_confirmation(&risks, self.kind == Kind::Shared);
         }
         self.wait(SETTLE_MS);
 

@@ -222,10 +222,6 @@ pub(crate) fn started(world: &mut World, node: NodeId, task: TaskId) {
         world.report_violation(Rule::OneWriter, detail);
     }
 
-    // A user has confirmed that further replicas start without the data.
-    if writer.slot != Slot::Replica(1) && !matches!(writer.kind, Kind::PerSlot | Kind::Shared) {
-        return;
-    }
     let hostname = world.machine(node).hostname.clone();
     let Some(first) = world.ledger.first_written_on.get(&writer.source) else {
         world
@@ -245,15 +241,8 @@ pub(crate) fn started(world: &mut World, node: NodeId, task: TaskId) {
 }
 
 fn other_writer(world: &World, node: NodeId, task: TaskId, writer: &Writer) -> Option<TaskId> {
-    // On shared storage, a user has confirmed that the replicas write beside each other. Further
-    // replicas with local data have copies of their own, which they may share.
-    let conflicts = |other: &Writer| match writer.kind {
-        Kind::Shared => other.slot == writer.slot,
-        Kind::PerSlot => true,
-        Kind::Named | Kind::Absolute | Kind::Relative | Kind::Device => {
-            other.slot.min(writer.slot) == Slot::Replica(1)
-        }
-    };
+    // On shared storage, a user has confirmed that the replicas write beside each other.
+    let conflicts = |other: &Writer| writer.kind != Kind::Shared || other.slot == writer.slot;
     let is_writing = |other: &TaskId| {
         let other = world.ledger.tasks.get(other).filter(|_| *other != task);
         other.is_some_and(|it| it.source == writer.source && conflicts(it))
@@ -266,16 +255,13 @@ fn other_writer(world: &World, node: NodeId, task: TaskId, writer: &Writer) -> O
         .find(is_writing)
 }
 
-/// Whether the rules still apply after the service is scaled to this number.
-pub(crate) fn may_scale(world: &World, service: &str, replicas: u32) -> bool {
+/// Whether the rules still apply after the service is scaled. One that is scaled before it has data
+/// counts as deployed with that number of replicas.
+pub(crate) fn may_scale(world: &World, service: &str) -> bool {
     let Some(kind) = KINDS.into_iter().find(|it| it.service() == service) else {
         return true;
     };
 
-    // A service that is scaled before it has data counts as deployed with several replicas.
     let mut writers = world.ledger.tasks.values().filter(|it| it.kind == kind);
-    let has_data = writers.any(|it| world.ledger.first_written_on.contains_key(&it.source));
-
-    // With a relative path, all replicas run beside the files: the user confirms several writers.
-    has_data && (kind != Kind::Relative || replicas <= 1)
+    writers.any(|it| world.ledger.first_written_on.contains_key(&it.source))
 }

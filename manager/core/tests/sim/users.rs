@@ -188,12 +188,8 @@ fn mount(world: &mut World, task: &mut TaskSpec) {
         access: Access::ReadWrite,
         source,
     }];
-    let policies = [
-        VolumePolicy::Strict,
-        VolumePolicy::Preferred,
-        VolumePolicy::None,
-    ];
-    if let Some(policy) = policies.get(world.rng.below(5) as usize) {
+    let policies = [VolumePolicy::Strict, VolumePolicy::None];
+    if let Some(policy) = policies.get(world.rng.below(4) as usize) {
         task.volume_policies.insert(name, *policy);
     }
 }
@@ -331,7 +327,7 @@ pub(crate) fn scale(world: &mut World) {
     let Some(name) = some_service(world) else {
         return;
     };
-    if !databases::may_scale(world, &name, replicas) {
+    if !databases::may_scale(world, &name) {
         return;
     }
     let replicas = vec![Replicas {

@@ -134,7 +134,7 @@ impl Trial<'_> {
         let view = self.cluster.view();
         let mut volumes = Vec::new();
         for volume in homes::volumes_of_task(view.state, task) {
-            let is_of_each_node = matches!(volume.tie, Tie::PreferContent | Tie::EachNode);
+            let is_of_each_node = volume.tie == Tie::EachNode;
             let must_exist = !volume.source.is_writable || volume.name.kind() == VolumeKind::Device;
             // Without its share, the task would get an empty folder.
             let is_share = volume.tie == Tie::Shared && volume.name.kind() == VolumeKind::Bind;

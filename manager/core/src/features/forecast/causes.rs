@@ -4,7 +4,6 @@ use super::failure::is_running;
 use super::trial::Trial;
 use super::{ClusterCopy, remedies};
 use crate::planner::draft::Draft;
-use crate::planner::local_inputs::LocalInputs;
 use crate::planner::replications::failover;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::service::Service;
@@ -27,14 +26,6 @@ pub(super) fn after_trial<'v>(
     if let Some(volume) = pinning.find(|it| state.home(it) == Some(node)) {
         let problem = trial.cluster.view().with_draft(|it| of_volume(it, volume));
         return with_remedies(trial.before, service, problem);
-    }
-
-    let missing_input = trial.cluster.view().with_draft(|draft| {
-        let inputs = LocalInputs::of(draft, service, &service.spec.task);
-        inputs.missing_on_all_nodes(draft).cloned()
-    });
-    if let Some(path) = missing_input {
-        return with_remedies(trial.before, service, only_there(&path));
     }
 
     let is_down = |name: &&Name| {

@@ -1,7 +1,6 @@
 //! Which nodes can become the home of a group of volumes.
 
 use crate::planner::draft::Draft;
-use crate::planner::local_inputs::LocalInputs;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::{self, filter};
 use crate::state::homes;
@@ -194,7 +193,6 @@ pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> 
         let is_shutting_down = draft.reported.shutting_down_since(node.id).is_some();
         (
             has_other_data,
-            missing_input(draft, group, node.id).is_some(),
             is_shutting_down,
             copies,
             Reverse(free_bytes),
@@ -202,18 +200,6 @@ pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> 
         )
     });
     nodes.into_iter().map(|it| it.id).collect()
-}
-
-/// Returns a path that the group's tasks read, and at which the node has no files.
-pub(crate) fn missing_input(
-    draft: &Draft<'_>,
-    group: &VolumeGroup,
-    node: NodeId,
-) -> Option<VolumeName> {
-    services(draft, group).find_map(|service| {
-        let inputs = LocalInputs::of(draft, service, &service.spec.task);
-        inputs.missing_on(draft, node).cloned()
-    })
 }
 
 /// Returns a volume of which the node has a copy that no move or failover has left there.

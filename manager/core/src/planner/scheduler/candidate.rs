@@ -8,7 +8,6 @@ use common::NodeId;
 use common::network::Port;
 use common::node::resources::{GenericResources, Resources};
 use common::service::TaskSpec;
-use common::volume::VolumeName;
 
 /// A node with its load, including the tasks that this plan has placed so far.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +29,6 @@ pub(crate) struct Candidate {
     /// The node's engine is slow, so the task goes there only for its data or as the last choice.
     pub(crate) is_overloaded: bool,
     pub(crate) volume_affinity: VolumeAffinity,
-    /// A path that the task reads, and at which the node has no files.
-    pub(crate) missing_input: Option<VolumeName>,
     /// The task is a single replica, and the node does not have its stack's data.
     pub(crate) is_away_from_stack: bool,
     /// Why the node does not suit the service as a sidecar, or as the owner of a network.

@@ -26,9 +26,6 @@ pub(crate) fn check(
         return Err(refusal.clone());
     }
     check_constraints(node, spec)?;
-    if let Some(path) = candidate.missing_input.clone() {
-        return Err(Refusal::InputMissing { path });
-    }
     if let Some(refusal) = &candidate.sidecar_refusal {
         return Err(Refusal::clone(refusal));
     }

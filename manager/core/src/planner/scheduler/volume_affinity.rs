@@ -23,8 +23,6 @@ const REPORTS_WAIT: Duration = Duration::from_secs(10);
 /// A node that is connected lists its named volumes as soon as its slow engine answers. They may
 /// contain the user's data, so the wait for such a node is much longer.
 const SLOW_ENGINE_WAIT: Duration = Duration::from_secs(300);
-/// The wait is shorter for files that a task only reads, which must not hold back a failover.
-const READER_REPORTS_WAIT: Duration = Duration::from_millis(250);
 
 /// What the placement of one task depends on.
 pub(super) struct TaskData<'a> {
@@ -42,11 +40,10 @@ pub(super) struct TaskData<'a> {
 impl TaskData<'_> {
     /// Whether the nodes suit this task differently than other tasks of its service.
     pub(super) fn has_affinity(&self) -> bool {
-        let matters = |it: &TaskVolume<'_>| !matches!(it.tie, Tie::EachNode | Tie::Shared);
         self.previous_node.is_some()
             || !self.created_directories.is_empty()
             || !self.of_sidecars.is_empty()
-            || self.volumes.iter().any(matters)
+            || self.volumes.iter().any(|it| it.tie == Tie::Home)
     }
 }
 
@@ -106,37 +103,10 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
     }
 
     let mut homeless = data.of_sidecars.clone();
-    for volume in &data.volumes {
-        // A task must not take the data of a former home for its own.
-        if matches!(volume.tie, Tie::PreferHome | Tie::AvoidHome) {
-            let refusal = Refusal::OldCopy {
-                volume: volume.name.clone(),
-            };
-            let has_old_copy = |node| draft.state.is_former_home(&volume.name, node);
-            refuse(candidates, &refusal, has_old_copy);
-        }
-
-        match (volume.tie, draft.home(&volume.name)) {
-            (Tie::Home, Some(home)) => require_home(draft, volume, home, candidates),
-            (Tie::Home, None) => homeless.push((data.group.service, volume.name.clone())),
-            (Tie::PreferHome, Some(home)) => prefer(candidates, |node| node == home),
-            (Tie::PreferHome, None) | (Tie::PreferContent, _) => {
-                await_reports(draft, data, &volume.name, READER_REPORTS_WAIT, candidates);
-
-                // What a former home has no longer changes.
-                let is_current = |node| {
-                    has_content(draft, &volume.name, node)
-                        && !draft.state.is_former_home(&volume.name, node)
-                };
-                prefer(candidates, is_current);
-            }
-            (Tie::AvoidHome, Some(home)) => {
-                let refusal = Refusal::VolumeOfFirstReplica {
-                    volume: volume.name.clone(),
-                };
-                refuse(candidates, &refusal, |node| node == home);
-            }
-            (Tie::AvoidHome, None) | (Tie::EachNode | Tie::Shared, _) => {}
+    for volume in data.volumes.iter().filter(|it| it.tie == Tie::Home) {
+        match draft.home(&volume.name) {
+            Some(home) => require_home(draft, volume, home, candidates),
+            None => homeless.push((data.group.service, volume.name.clone())),
         }
     }
     if !homeless.is_empty() {

@@ -5,7 +5,8 @@
 use super::{removal, services};
 use crate::planner::orchestrator::slot::over_max_per_node;
 use crate::requests::{
-    self, Answer, RequestError, bypasses, configs, conflict, invalid, networks, volumes, writers,
+    self, Answer, RequestError, bypasses, configs, conflict, invalid, networks, volume_policies,
+    volumes, writers,
 };
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange};
@@ -332,7 +333,10 @@ impl StackPlan {
     /// that moves from one service to another.
     fn finish(&mut self, state: &State) -> Answer<State> {
         self.services.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(state.dry_run(self.changes.clone())?)
+
+        let after = state.dry_run(self.changes.clone())?;
+        volume_policies::check(state, &after)?;
+        Ok(after)
     }
 
     fn describe(&mut self, service: &Name, action: PlannedAction) {

@@ -120,11 +120,8 @@ impl State {
 
         let mut spec = ServiceSpec::clone(&previous.spec);
         spec.keep_protection(&service.spec);
+        spec.keep_scale(&service.spec);
         let spec = self.prepare_spec(&spec)?;
-        let spec = ServiceSpec {
-            mode: service.spec.mode,
-            ..spec
-        };
 
         let is_job = spec.mode.is_job();
         let state = if is_job {

@@ -506,16 +506,9 @@ impl Remedies<'_> {
             }
         }
 
-        // To run without its files is the last thing that a service should try.
-        let lacks_input = candidates
-            .iter()
-            .any(|(_, it)| matches!(it, Refusal::InputMissing { .. }));
-        match other_home {
-            Some(remedy) if is_home_excluded => remedies.push(remedy),
-            Some(remedy) if lacks_input && remedy.action.is_some() => remedies.insert(0, remedy),
-            Some(_) | None => {}
+        if is_home_excluded {
+            remedies.extend(other_home);
         }
-
         remedies
     }
 
@@ -584,23 +577,6 @@ impl Remedies<'_> {
                 }
                 let command = format!("skep volume rm --forget {}", quoted(device));
                 vec![remedy("look for it on other nodes", command)]
-            }
-            Refusal::InputMissing { path } => {
-                let flags = format!("--volume-policy {}=none", quoted(path.source()));
-                vec![self.update("run without these files", &flags)]
-            }
-            Refusal::OldCopy { volume } => {
-                let command = format!("skep volume rm --node {} {}", node.name, quoted(volume));
-                vec![remedy(
-                    format!("remove the old copy on {}", node.name),
-                    command,
-                )]
-            }
-            Refusal::VolumeOfFirstReplica { volume } => {
-                let flags = format!("--volume-policy {}=strict", quoted(volume.source()));
-                scale_down
-                    .chain([self.update("let all replicas write to it", &flags)])
-                    .collect()
             }
             Refusal::ImageMissing { .. } | Refusal::ImageForOtherPlatform(_) => {
                 self.of_missing_image()

@@ -227,7 +227,7 @@ fn scaling_down_keeps_the_task_that_is_reachable() {
 }
 
 #[test]
-fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
+fn a_task_with_a_cache_also_goes_where_there_is_memory() {
     let mut spec = web(1);
     let task = Arc::make_mut(&mut spec.task);
     let source = MountSource::Volume(VolumeMount {
@@ -240,7 +240,7 @@ fn a_task_that_prefers_its_lost_node_also_goes_where_there_is_memory() {
         source,
     }];
     task.volume_policies
-        .insert("cache".to_owned(), VolumePolicy::Preferred);
+        .insert("cache".to_owned(), VolumePolicy::None);
     task.constraints = vec!["node.role==worker".parse().expect("valid")];
 
     let mut cluster = World::with_leader(1, 4);

@@ -109,10 +109,7 @@ fn only_stateless_services_move() {
             |it| it.container.mounts = vec![bind_mount(Access::ReadWrite)],
             [3, 0, 0],
         ),
-        (
-            |it| read_with_policy(it, VolumePolicy::Preferred),
-            [3, 0, 0],
-        ),
+        (|it| read_with_policy(it, VolumePolicy::Strict), [3, 0, 0]),
         (|it| it.at_most_one = true, [3, 0, 0]),
         (
             |it| it.container.network = ContainerNetwork::Host,

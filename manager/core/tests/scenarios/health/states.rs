@@ -228,13 +228,6 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "a container is in the way of the failover",
         "AUTOMATIC; MANAGERS; a confirms; plan; b docker-run data",
     ),
-    (
-        "a reader has stayed behind in a move",
-        "down b; service nas replicas=1 stack=one volume=/srv/x; settle; \
-         service web replicas=1 stack=two volume=/srv/x:ro; settle; up b; settle; mv /srv/x b; \
-         b synced; plan; nas.1 shutdown; plan; b installed; files b /srv/x; plan; b installed; \
-         settle",
-    ),
     ("another container writes to the data", "a docker-run data"),
     (
         "the home was emptied",

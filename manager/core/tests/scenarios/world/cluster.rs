@@ -68,6 +68,9 @@ impl World {
     /// Takes a millisecond, so that the times of commits are ordered.
     pub(crate) fn commit(&mut self, changes: Vec<Change>) {
         if self.shows_risks {
+            if let Some(refusal) = self.refusal_for_policy(&changes) {
+                return self.show(&[format!("refuses: {refusal}")]);
+            }
             self.show_risks(&changes);
         }
         self.advance(Duration::from_millis(1));

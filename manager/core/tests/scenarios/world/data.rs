@@ -6,7 +6,8 @@
 //!                                deploys services as the stack `app`, on this node
 //! set-home data b
 //! remove-volume data b           only the copy on this node
-//! asks drain a                   prints what a user has to confirm for the command, and runs it
+//! asks drain a                   prints what a user has to confirm for the command, and runs it,
+//!                                unless it lacks a volume policy
 //! locations db                   prints where the service's data is
 //! copies                         prints all volumes with their nodes
 //! ```
@@ -17,7 +18,7 @@ use common::command::VolumeRemoval;
 use common::stack::StackSpec;
 use common::volume::{PathState, VolumeName};
 use manager_core::requests::volumes;
-use manager_core::requests::{risks, stacks};
+use manager_core::requests::{RequestError, risks, stacks, volume_policies};
 use manager_core::state::change::Change;
 use manager_core::status;
 use std::collections::BTreeSet;
@@ -62,6 +63,11 @@ impl World {
             _ => return false,
         }
         true
+    }
+
+    pub(super) fn refusal_for_policy(&self, changes: &[Change]) -> Option<RequestError> {
+        let after = self.state.dry_run(changes.to_vec()).ok()?;
+        volume_policies::check(&self.state, &after).err()
     }
 
     pub(super) fn show_risks(&mut self, changes: &[Change]) {
@@ -125,8 +131,11 @@ impl World {
             node: Some(self.node(node).id),
         };
 
-        let deployment =
-            stacks::deploy(&self.state, stack, false, &mut self.ids).expect("it is valid");
+        let deployment = match stacks::deploy(&self.state, stack, false, &mut self.ids) {
+            Ok(deployment) => deployment,
+            Err(refusal) if self.shows_risks => return self.show(&[format!("refuses: {refusal}")]),
+            Err(refusal) => panic!("{refusal}"),
+        };
         if !deployment.warnings.is_empty() {
             self.show(&deployment.warnings);
         }

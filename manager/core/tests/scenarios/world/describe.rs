@@ -99,14 +99,6 @@ impl World {
                 let node = &self.state.node(*node).expect("a node").name;
                 format!("find {} volumes on {node}", found.len())
             }
-            Change::Volume(VolumeChange::InputFound {
-                service,
-                path,
-                node,
-            }) => {
-                let node = &self.state.node(*node).expect("a node").name;
-                format!("{service} reads {path} on {node}")
-            }
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
                 format!(

@@ -12,7 +12,7 @@
 //!             parallelism=1 order=start-first action=rollback monitor=5s ratio=0.3
 //!             deadline=10m update-delay=1s needs=db:healthy,migrate:complete,cache? at-most-one
 //!             port=80 volume=data:strict,/srv/db:ro device=/dev/ttyUSB0 share=only
-//!             no-backup=data scratch=web-anonymous-data1
+//!             no-backup=data scratch=web-anonymous-data1 strict=data shared=/mnt/nas
 //! job sweep completions=3 at-a-time=2 | global
 //! update web image=web:2 reserve=1m constraint=…
 //! rollback web 1           without a number: to the previous version

@@ -126,6 +126,13 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     let scratch = given.get("scratch").map(|it| (*it).to_owned());
     task.volume_policies
         .extend(scratch.map(|it| (it, VolumePolicy::None)));
+    for (word, policy) in [
+        ("strict", VolumePolicy::Strict),
+        ("shared", VolumePolicy::Shared),
+    ] {
+        let source = given.get(word).map(|it| (*it).to_owned());
+        task.volume_policies.extend(source.map(|it| (it, policy)));
+    }
     let excluded = given.get("no-backup").map(|it| (*it).to_owned());
     task.backup.excluded.extend(excluded);
     task.force = number("force").map_or(task.force, u64::from);

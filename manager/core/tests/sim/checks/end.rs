@@ -241,9 +241,6 @@ fn may_run(world: &World, service: &Service, slot: Slot, node: &Node) -> bool {
     if order::unmet(world.log.state(), service).is_some() {
         return false;
     }
-    if data::avoided_home(world.log.state(), service, slot) == Some(node.id) {
-        return false;
-    }
     let home = data::home_of_slot(world.log.state(), service, slot);
     // A task that is bound to one node can run only if that node can get the image.
     let image = service.spec.task.container.image.full();

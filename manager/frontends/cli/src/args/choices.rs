@@ -71,7 +71,7 @@ pub(super) fn parse_volume_policy(text: &str) -> Result<(String, VolumePolicy), 
         return Ok((source.to_owned(), policy));
     }
     Err(Invalid::Expected(
-        "a volume or a path, and =strict, =preferred, =none or =shared",
+        "a volume or a path, and =strict, =none or =shared",
     ))
 }
 
@@ -97,8 +97,8 @@ mod tests {
             RestartCondition::Never
         );
         assert_eq!(
-            parse_volume_policy("data=preferred").unwrap(),
-            ("data".to_owned(), VolumePolicy::Preferred)
+            parse_volume_policy("data=shared").unwrap(),
+            ("data".to_owned(), VolumePolicy::Shared)
         );
         assert!(parse_volume_policy("data").is_err());
         assert!(parse_volume_policy("data=maybe").is_err());

@@ -225,9 +225,9 @@ pub(crate) struct ResourceFlags {
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     reserve_memory: Option<u64>,
     /// Where tasks may run that mount VOLUME, which is a name or a path on the node: strict (only
-    /// on the node with the data), preferred (on that node if possible), none (anywhere, each node
-    /// has its own data) or shared (anywhere, all nodes see the same data, as with NFS) [default:
-    /// `strict` if the service is created with one replica, otherwise `none`]
+    /// on the node with the data), none (anywhere, each node has its own data) or shared (anywhere,
+    /// all nodes see the same data, as with NFS). Required to scale between one replica and several
+    /// [default: `strict` for one replica, `none` for several]
     #[arg(long = "volume-policy", value_name = "VOLUME=POLICY", value_parser = parse_volume_policy)]
     #[arg(help_heading = headings::STORAGE)]
     volume_policies: Vec<(String, VolumePolicy)>,

@@ -160,12 +160,10 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
 }
 
 fn share_data(one: &Member<'_>, other: &Member<'_>) -> bool {
-    let stack = &one.service.spec.stack;
-    let is_same_stack = stack.is_some() && *stack == other.service.spec.stack;
-    let overlap = |a, b| a == b || is_same_stack && homes::are_nested(a, b);
+    let is_same = |a, b| homes::is_same_data((one.service, a), (other.service, b));
     one.volumes
         .iter()
-        .any(|a| other.volumes.iter().any(|b| overlap(a, b)))
+        .any(|a| other.volumes.iter().any(|b| is_same(a, b)))
 }
 
 /// Refuses the nodes that do not have the volumes of another member.
