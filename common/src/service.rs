@@ -118,6 +118,9 @@ impl ServiceSpec {
 
     /// Whether the service is at-most-one unless the user says otherwise. Its replacement can start
     /// on another node, and would write to the same data as a task that is only disconnected.
+    ///
+    /// A task that also writes to local data moves only with that data, and gets a lease for it if
+    /// a standby can take over by itself.
     pub fn is_at_most_one_by_default(&self) -> bool {
         let Mode::Replicated { replicas } = self.mode else {
             return false;
@@ -126,7 +129,7 @@ impl ServiceSpec {
         // Replicas that write to the same storage already expect other writers.
         let is_single = replicas <= 1 && !self.scales_out();
         let has_one_writer = |source: &str| is_single || depends_on_slot(source);
-        self.task.written_shared_storage().any(has_one_writer)
+        self.task.written_shared_storage().any(has_one_writer) && !self.writes_pinning_data()
     }
 
     /// Call this on the spec that a rollback restores, so that no failed update opens a site.
@@ -342,7 +345,6 @@ impl TaskSpec {
         task
     }
 
-    /// Whether a standby may take over from a task's data without a user's command.
     /// Returns the names and paths of the writable mounts whose data is the same on all nodes.
     pub fn written_shared_storage(&self) -> impl Iterator<Item = &str> {
         self.container

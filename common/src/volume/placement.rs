@@ -6,7 +6,7 @@
 use super::{VolumePolicy, is_system_path};
 use crate::container::{Access, Device, Mount, MountSource, VolumeMount};
 use crate::service::ServiceSpec;
-use crate::service::placeholder::depends_on_slot;
+use crate::service::placeholder::{depends_on_slot, has_placeholders};
 use std::collections::BTreeMap;
 
 /// What the `VOLUME` of an image mounts.
@@ -171,6 +171,14 @@ impl ServiceSpec {
                 let policy = self.task.volume_policies.get(source.text).copied();
                 Some((source, tie(self, source, policy)?))
             })
+    }
+
+    /// Whether the tasks write to data that pins them. A name with a placeholder doesn't count,
+    /// because it may mean other data for each task or node.
+    pub(crate) fn writes_pinning_data(&self) -> bool {
+        self.ties().any(|(source, tie)| {
+            tie == Tie::Home && source.is_writable && !has_placeholders(source.text)
+        })
     }
 }
 

@@ -277,6 +277,8 @@ fn one_writer_on_shared_storage_is_at_most_one_by_default() {
         (&format!("volumes: [{nas}]"), true),
         ("volumes: ['/srv/db:/data']", false),
         ("volumes: ['nfs:/data:ro']", false),
+        ("volumes: ['nfs:/data', '/srv/config:/config']", false),
+        ("volumes: ['nfs:/data', '/srv/{{.Node.ID}}:/config']", true),
         ("volumes: ['nfs:/data'], x-at-most-one: false", false),
         ("volumes: ['nfs:/data'], deploy: {replicas: 2}", false),
         (
