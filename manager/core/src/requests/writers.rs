@@ -75,7 +75,9 @@ impl Request<'_> {
             .declared
             .iter()
             .filter_map(|it| self.after.service_named(it.as_str()));
-        named.map(|it| &**it)
+        named
+            .map(|it| &**it)
+            .filter(|it| !is_finished_job(self.after, it))
     }
 
     fn other_services(&self, service: &Service, volume: &TaskVolume<'_>) -> Vec<SecondWriter> {
@@ -88,6 +90,7 @@ impl Request<'_> {
             .after
             .active_services()
             .filter(|it| !self.declared.contains(&it.spec.name))
+            .filter(|it| !is_finished_job(self.after, it))
         {
             let Some(theirs) = written(self.after, other)
                 .into_iter()
@@ -249,6 +252,16 @@ fn written<'a>(state: &State, service: &'a Service) -> Vec<TaskVolume<'a>> {
     let mut volumes = homes::volumes_of_service(state, service);
     volumes.retain(TaskVolume::is_written_data);
     volumes
+}
+
+/// Whether the service is a job that has run with its current spec, and won't run again by itself.
+fn is_finished_job(state: &State, service: &Service) -> bool {
+    let tasks = || state.tasks_of(service.id);
+
+    service.spec.mode.is_job()
+        && service.spec.schedule.is_none()
+        && tasks().any(|it| it.template == service.template)
+        && tasks().all(|it| it.status.state.is_terminal())
 }
 
 fn has_written(before: &State, service: &Service, volume: &VolumeName) -> bool {

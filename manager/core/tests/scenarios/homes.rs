@@ -704,6 +704,24 @@ fn a_job_does_not_pin_replicas_that_have_data_on_each_node() {
 }
 
 #[test]
+fn a_finished_job_is_not_a_second_writer() {
+    let writers_after = |commands: &str| {
+        last_output(&format!(
+            "node a
+             job seed completions=1 volume=data
+             plan
+             seed.1 running
+             {commands}
+             service db replicas=1 volume=data
+             writers db"
+        ))
+    };
+
+    assert!(writers_after("").contains("db and the service seed"));
+    assert_eq!(writers_after("seed.1 complete\n plan"), "");
+}
+
+#[test]
 fn a_policy_gives_the_volume_of_a_plugin_a_home() {
     check(
         "node a

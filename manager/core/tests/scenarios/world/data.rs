@@ -9,6 +9,7 @@
 //! asks drain a                   prints what a user has to confirm for the command, and runs it,
 //!                                unless it lacks a volume policy
 //! locations db                   prints where the service's data is
+//! writers db                     prints the other services that write to its data
 //! copies                         prints all volumes with their nodes
 //! ```
 
@@ -18,10 +19,11 @@ use common::command::VolumeRemoval;
 use common::stack::StackSpec;
 use common::volume::{PathState, VolumeName};
 use manager_core::requests::volumes;
-use manager_core::requests::{RequestError, risks, stacks, volume_policies};
+use manager_core::requests::{RequestError, risks, stacks, volume_policies, writers};
+use manager_core::state::State;
 use manager_core::state::change::Change;
 use manager_core::status;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl World {
     /// Returns whether it is one of these commands.
@@ -59,6 +61,7 @@ impl World {
                 let changes = request(&self.state, &"app".parse().expect("a name"));
                 self.commit(changes.expect("the stack exists"));
             }
+            ["writers", name] => self.show_second_writers(name),
             ["copies"] => self.show_copies(),
             _ => return false,
         }
@@ -161,6 +164,16 @@ impl World {
             }
             Err(refused) => self.show(&[refused.to_string()]),
         }
+    }
+
+    fn show_second_writers(&mut self, name: &str) {
+        let request = writers::Request {
+            before: &State::default(),
+            after: &self.state,
+            declared: &[name.parse().expect("a name")].into(),
+        };
+        let found = request.second_writers(&BTreeMap::new());
+        self.show(&Vec::from_iter(found.iter().map(ToString::to_string)));
     }
 
     fn show_copies(&mut self) {
