@@ -464,7 +464,7 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "StopState::is_unused")]
     pub stop: StopState,
     /// The volumes that one of its images has declared, or that it has taken over from Docker
-    /// Compose. None is ever removed: see [`crate::volume::anonymous`].
+    /// Compose. Only a rollback removes one: see [`crate::volume::anonymous`].
     #[serde(default, skip_serializing_if = "ImageVolumes::is_empty")]
     pub image_volumes: ImageVolumes,
 }
@@ -491,6 +491,9 @@ pub struct PreviousVersion {
     pub has_failed: bool,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
+    /// The service's image volumes under this spec. A rollback returns to them.
+    #[serde(default, skip_serializing_if = "ImageVolumes::is_empty")]
+    pub image_volumes: ImageVolumes,
 }
 
 impl Service {

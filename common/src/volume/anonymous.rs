@@ -11,7 +11,8 @@
 //! A volume that a service has taken over from Docker Compose keeps the name that Docker gave it.
 //!
 //! A service keeps each such path as if its file had a mount there, also if a later image does not
-//! declare it. So nothing that a node reports can take data away from a service.
+//! declare it. So nothing that a node reports can take data away from a service. Only a return to
+//! an earlier image drops the paths that later images have added.
 
 use super::VolumePolicy;
 use super::placement::Tie;

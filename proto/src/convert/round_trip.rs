@@ -269,6 +269,7 @@ fn services() {
                 since: STAMP,
                 spec: Arc::new(service_spec(mode, task)),
                 has_failed: true,
+                image_volumes: [("/old".to_owned(), "db-anonymous-old".to_owned())].into(),
             }],
             update: Some(Update {
                 state: UpdateState::RollingBack,

@@ -34,21 +34,34 @@ pub(super) fn record_those_of_image(draft: &mut Draft<'_>, service: &Service) {
         let container = &service.task_spec(task.template).container;
         let paths = container.unrecorded_volumes(&report.image_volumes, &service.image_volumes);
 
-        (!paths.is_empty()).then_some(Change::AddImageVolumes {
-            task: task.id,
-            paths,
-        })
+        (!paths.is_empty()).then(|| (Arc::clone(task), paths))
     };
 
     // The change marks the service again, so a task with further paths follows in the next plan.
-    let change = draft
-        .state
+    let state = draft.state;
+    let found = state
         .tasks_of(service.id)
         .filter(|it| it.is_live() && service.names_anonymous_volumes(it.slot))
         .find_map(unrecorded);
-    if let Some(change) = change {
-        draft.push(change);
+    let Some((task, paths)) = found else {
+        return;
+    };
+
+    // The volume may be left from a version that was rolled back. The task must stop in the same
+    // commit that lets it create its container, or it would start beside an empty volume.
+    let is_elsewhere = |path: &String| {
+        let name = VolumeName::new(anonymous::name(service.spec.name.as_str(), path));
+        let home = state.home(&name);
+        home.is_some() && home != task.placement.node()
+    };
+    if service.spec.has_single_replica() && paths.iter().any(is_elsewhere) {
+        draft.raise_desired(task.id, DesiredState::Shutdown);
     }
+
+    draft.push(Change::AddImageVolumes {
+        task: task.id,
+        paths,
+    });
 }
 
 /// Returns a node with anonymous volumes of a service that has never run, as from an earlier

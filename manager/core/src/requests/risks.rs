@@ -217,7 +217,7 @@ pub fn of_moved_image_volumes(
         let old = of_old.iter().find(|it| !of_new.contains(it))?;
 
         let anonymous = container.anonymous_volumes(of_new);
-        let known = container.anonymous_volumes(of_old);
+        let known = container.anonymous_volumes(of_old.iter().chain(service.image_volumes.keys()));
         let new = anonymous.difference(&known).next()?;
 
         Some(Risk::OtherData {

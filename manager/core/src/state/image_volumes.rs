@@ -2,6 +2,7 @@
 
 use crate::state::State;
 use crate::state::outcome::{Conflict, Event, Outcome};
+use common::service::{Service, ServiceSpec};
 use common::volume::anonymous::{self, ImageVolumes};
 use common::volume::{Volume, VolumeName};
 use common::{Name, TaskId};
@@ -18,6 +19,13 @@ impl State {
         let mut service = self.active_service(id, None)?;
         for path in paths {
             let name = anonymous::name(service.spec.name.as_str(), path);
+
+            // An update may have replaced the task's spec before its node has reported.
+            let versions = service.history.iter_mut();
+            let since_task = versions.filter(|it| it.template >= task.template);
+            for volumes in since_task.map(|it| &mut it.image_volumes) {
+                volumes.entry(path.clone()).or_insert_with(|| name.clone());
+            }
             service.image_volumes.entry(path.clone()).or_insert(name);
         }
         self.replace_service(service);
@@ -41,6 +49,20 @@ impl State {
         self.volumes().filter_map(of_service).collect()
     }
 
+    /// Drops the mounts that later images have added. Their volumes stay on the node, but no longer
+    /// belong to the service, or they would pin it and hold back its restores.
+    pub(super) fn restore_image_volumes(&mut self, service: &mut Service, restored: ImageVolumes) {
+        let undone = std::mem::replace(&mut service.image_volumes, restored);
+
+        for (path, name) in undone {
+            if !service.image_volumes.contains_key(&path)
+                && let Some(volume) = self.volume_mut(&VolumeName::new(name))
+            {
+                volume.owners.remove(&service.spec.name);
+            }
+        }
+    }
+
     /// Makes it the anonymous volume that a new service of this name has at `target`.
     pub(super) fn adopt_volume(&mut self, adopted: &VolumeName, service: &Name, target: &str) {
         for volume in self.tables.volumes.values_mut() {
@@ -52,6 +74,21 @@ impl State {
             }
         }
     }
+}
+
+/// Returns the volumes that the service last had with the image of `new`, if `new` goes back to it.
+/// The image decides, so that a rollback of the service, of its stack and of a commit are alike.
+pub(super) fn volumes_of_earlier_image(
+    service: &Service,
+    new: &ServiceSpec,
+) -> Option<ImageVolumes> {
+    let has_image = |spec: &ServiceSpec| spec.task.container.image == new.task.container.image;
+    if has_image(&service.spec) {
+        return None;
+    }
+
+    let earlier = service.history.iter().rfind(|it| has_image(&it.spec))?;
+    Some(earlier.image_volumes.clone())
 }
 
 /// Returns the path at which the service has had this volume, if it was an anonymous one.

@@ -955,6 +955,53 @@ fn no_image_takes_a_volume_from_its_service() {
 }
 
 #[test]
+fn a_rollback_drops_the_volume_that_the_undone_image_has_added() {
+    let upgraded = format!(
+        "{WITH_VOLUME_OF_IMAGE}
+         images a db:1=/rows db:2=/new
+         update db image=db:2
+         settle"
+    );
+    let locations =
+        |commands: &str| last_output(&format!("{upgraded}\n {commands}\n locations db"));
+    assert!(locations("").contains("db-anonymous-new"));
+
+    for undo in [
+        "rollback db",
+        "update db image=db:1",
+        "rollback db\n settle\n remove db\n settle\n service db replicas=1 image=db:1",
+    ] {
+        let output = locations(undo);
+        assert!(output.contains("db-anonymous-rows: on a"), "{output}");
+        assert!(!output.contains("db-anonymous-new"), "{undo}: {output}");
+    }
+
+    let redone = locations("rollback db\n settle\n update db image=db:2");
+    assert!(redone.contains("db-anonymous-new: on a"), "{redone}");
+}
+
+#[test]
+fn a_task_does_not_start_beside_an_empty_copy_of_a_dropped_volume() {
+    let output = play(
+        "node a
+         node b
+         images a db:1 db:2=/new
+         images b db:1 db:3=/new
+         service db replicas=1 image=db:1 constraint=node.hostname==a
+         settle
+         update db image=db:2
+         settle
+         update db image=db:1 replicas=0
+         settle
+         update db image=db:3 replicas=1 constraint=node.hostname==b
+         settle",
+    );
+
+    assert!(output.contains("and it has to stop"), "{output}");
+    assert!(output.contains("db-anonymous-new (it is on a)"), "{output}");
+}
+
+#[test]
 fn the_policy_of_a_path_on_the_node_does_not_apply_to_that_path_in_the_container() {
     let output = last_output(
         "node a

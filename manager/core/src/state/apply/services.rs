@@ -1,5 +1,6 @@
 //! Applies changes to services: specs, the history of previous specs, and updates.
 
+use crate::state::image_volumes::volumes_of_earlier_image;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{REPLICAS_MAX, State};
 use crate::state::{autoscaling, homes, schedule};
@@ -152,6 +153,7 @@ impl State {
     ) -> Outcome {
         let is_scaled_only = service.spec.equals_except_mode(&spec);
         let is_new_template = service.spec.task != spec.task;
+        let restored_volumes = volumes_of_earlier_image(&service, &spec);
 
         let old = std::mem::replace(&mut service.spec, spec);
         schedule::adapt_to_spec(&mut service, &old);
@@ -163,6 +165,9 @@ impl State {
             add_to_history(&mut service, old, has_failed);
             service.number += 1;
             service.renewed = stamp;
+        }
+        if let Some(volumes) = restored_volumes {
+            self.restore_image_volumes(&mut service, volumes);
         }
         // A rollback after a failure ends the failed update, even if the task template is the same.
         if is_new_template || update.trouble.is_some() {
@@ -294,6 +299,7 @@ fn add_to_history(service: &mut Service, old: ServiceSpec, has_failed: bool) {
         spec: Arc::new(old),
         has_failed,
         author: std::mem::take(&mut service.author),
+        image_volumes: service.image_volumes.clone(),
     });
 }
 

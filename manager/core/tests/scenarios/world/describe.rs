@@ -41,7 +41,12 @@ impl World {
                 format!("{name}{} {}", on(old), desired.as_str().to_lowercase())
             }
             Change::AddImageVolumes { task, paths } => {
-                format!("the image of {} declares {paths:?}", self.name_of(*task))
+                let is_live = self.state.task(*task).is_some_and(|it| it.is_live());
+                let remark = if is_live { "" } else { ", and it has to stop" };
+                format!(
+                    "the image of {} declares {paths:?}{remark}",
+                    self.name_of(*task)
+                )
             }
             Change::OrphanTask { task } => format!("{} orphaned", self.name_in(before, *task)),
             Change::RemoveTask { task } => format!("{} removed", self.name_in(before, *task)),
