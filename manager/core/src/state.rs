@@ -110,6 +110,8 @@ pub struct Tables {
     pub(crate) unlock_key: Option<Secret>,
     /// By the name of a service: the containers outside the cluster that may write to its data.
     pub(crate) accepted_writers: Arc<BTreeMap<Name, BTreeSet<String>>>,
+    /// By the name of a service with mounts: the node on which a user has last deployed it.
+    pub(crate) deployed_on: Arc<BTreeMap<Name, NodeId>>,
     pub(crate) events: EventLog,
     pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
     pub(crate) recovery: Option<Arc<recovery::Recovery>>,

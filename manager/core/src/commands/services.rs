@@ -3,7 +3,7 @@
 use super::images::resolve_specs;
 use super::reported_risks::SpecChanges;
 use super::{Context, Decided, Decision};
-use crate::requests::{self, bypasses, schedule, volume_policies};
+use crate::requests::{self, bypasses, schedule, volume_policies, volumes};
 use crate::state::change::Change;
 use crate::state::{State, lookup};
 use common::command::{Replicas, Reply};
@@ -73,6 +73,9 @@ fn set_spec(
     let declared = [service.spec.name.clone()].into();
     let findings = SpecChanges::new(&changes, declared).examine(context)?;
     changes.extend(findings.acceptances);
+    if let Some(node) = context.caller.node {
+        changes.extend(volumes::prefer_node(&after, service, node));
+    }
 
     let mut decision = Decision::from(changes);
     decision.risks = findings.risks;

@@ -277,6 +277,21 @@ pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<(NodeId, K
     reachable.find_map(|it| Some((*it, state.kept_in_place(volume, *it)?)))
 }
 
+/// Returns the change that sends the service's new data to the node on which the user deploys. A
+/// new path such as `/mnt/usb/db` most likely means that node's disk.
+pub(crate) fn prefer_node(state: &State, service: &Service, node: NodeId) -> Option<Change> {
+    let volumes = homes::volumes_of_service(state, service);
+    let has_new_data = volumes
+        .iter()
+        .any(|it| it.tie == Tie::Home && state.home(&it.name).is_none());
+
+    let is_news = has_new_data && state.deployed_on(service) != Some(node);
+    is_news.then(|| {
+        let service = service.spec.name.clone();
+        Change::Volume(VolumeChange::DeployedOn { service, node })
+    })
+}
+
 /// The relative paths of a service that was deployed on `node`.
 #[derive(Debug, Default)]
 pub(super) struct RelativePaths {

@@ -314,6 +314,8 @@ pub enum VolumeChange {
     },
     /// A user has confirmed that this container writes to the data of the service.
     AcceptWriter { service: Name, container: String },
+    /// A user has deployed the service on this node, so its new data should go there.
+    DeployedOn { service: Name, node: NodeId },
     /// The task starts without the anonymous volumes of its slot. This is only for the event log.
     LeftBehind { task: TaskId, from: NodeId },
     /// The node has files in this instance of a named volume.

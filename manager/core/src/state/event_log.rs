@@ -387,7 +387,10 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Volume, "keep", found.first()?)
                 .with(format!("the copy on {node}, {}", KeptReason::Recovered))
         }
-        VolumeChange::Found { .. } | VolumeChange::Filled { .. } | VolumeChange::Gone { .. } => {
+        VolumeChange::DeployedOn { .. }
+        | VolumeChange::Found { .. }
+        | VolumeChange::Filled { .. }
+        | VolumeChange::Gone { .. } => {
             return None;
         }
     })

@@ -106,6 +106,11 @@ impl State {
             .unwrap_or_default()
     }
 
+    /// The node for the service's new data, unless another node has that data or its stack's.
+    pub(crate) fn deployed_on(&self, service: &Service) -> Option<NodeId> {
+        self.tables.deployed_on.get(&service.spec.name).copied()
+    }
+
     pub(crate) fn is_mounted_by(&self, task: &Task, volume: &VolumeName) -> bool {
         homes::volumes_of_task(self, task)
             .iter()
@@ -241,6 +246,9 @@ impl State {
                 }
             }
             VolumeChange::Forget { volume, nodes } => self.forget_copies(volume, nodes)?,
+            VolumeChange::DeployedOn { service, node } => {
+                Arc::make_mut(&mut self.tables.deployed_on).insert(service.clone(), *node);
+            }
             VolumeChange::Adopt {
                 volume,
                 service,
@@ -667,6 +675,7 @@ impl State {
         }
         if self.service_named(spec.name.as_str()).is_none() {
             Arc::make_mut(&mut self.tables.accepted_writers).remove(&spec.name);
+            Arc::make_mut(&mut self.tables.deployed_on).remove(&spec.name);
         }
         self.drop_unused_records();
     }

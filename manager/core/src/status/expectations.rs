@@ -118,6 +118,7 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         certificate_serials: _,
         node_keys: _,
         unlock_key: _,
+        deployed_on: _,
         events: _,
         milestones: _,
         stacks: _,

@@ -85,6 +85,40 @@ fn the_first_task_goes_to_the_node_with_content() {
 }
 
 #[test]
+fn new_data_goes_to_the_node_where_the_user_deploys() {
+    for (before, db, expected) in [
+        ("", "volume=/mnt/usb/db", "c"),
+        ("", "volume=rows", "c"),
+        ("files b /mnt/usb/db", "volume=/mnt/usb/db", "b"),
+        ("volumes b rows", "volume=rows", "b"),
+        ("", "volume=rows constraint=node.hostname==b", "b"),
+        ("drain c", "volume=rows", "a"),
+    ] {
+        let output = last_output(&format!(
+            "node a
+             node b
+             node c
+             {before}
+             deploy c app replicas=1 + db replicas=1 {db}
+             plan"
+        ));
+        let is_placed = output.contains(&format!("db.1 on {expected}"));
+        assert!(is_placed, "{before}, {db}: {output}");
+    }
+}
+
+#[test]
+fn only_the_first_replica_prefers_the_node_where_the_user_deploys() {
+    let output = last_output(
+        "node a
+         node b
+         deploy b db replicas=2 volume=shard-{{.Task.Slot}}
+         plan",
+    );
+    assert_eq!(output, "db.1 on b new\ndb.2 on a new");
+}
+
+#[test]
 fn a_task_waits_for_a_disk_that_is_not_mounted() {
     check(
         "node a

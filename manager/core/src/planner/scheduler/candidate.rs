@@ -59,6 +59,8 @@ pub(crate) struct VolumeAffinity {
     pub(crate) refusal: Option<Refusal>,
     /// How many of the volumes the task would rather have on another node.
     pub(crate) volumes_elsewhere: u32,
+    /// The task has new data, and the user has deployed its service on another node.
+    pub(crate) is_away_from_user: bool,
 }
 
 impl Candidate {

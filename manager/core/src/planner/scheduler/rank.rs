@@ -27,6 +27,7 @@ struct Rank {
     /// This is no filter, or a cluster in which all nodes are slow would start nothing.
     is_overloaded: bool,
     is_away_from_stack: bool,
+    is_away_from_user: bool,
     zone_tasks: Vec<u32>,
     service_tasks: u32,
     share_permille: u64,
@@ -86,6 +87,7 @@ fn rank(candidate: &Candidate, zones: &Zones) -> Rank {
         lacks_memory: candidate.lacks_memory,
         is_overloaded: candidate.is_overloaded,
         is_away_from_stack: candidate.is_away_from_stack,
+        is_away_from_user: candidate.volume_affinity.is_away_from_user,
         zone_tasks: zones.tasks(candidate),
         service_tasks: candidate.service_tasks,
         share_permille: share_permille(candidate),

@@ -3,8 +3,8 @@
 //! A web server is useless without its database. On two boards, either one could take the site
 //! down. On one, the site runs whenever that board does, as it would under Docker alone.
 
-use super::TaskGroup;
 use super::candidate::Candidate;
+use super::{TaskGroup, filter};
 use crate::planner::draft::Draft;
 use crate::state::homes::{self, Tie};
 use common::NodeId;
@@ -73,12 +73,22 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
         return homes;
     }
 
-    // In a first deployment, the data follows the task that gets its node first.
+    // In a first deployment, the data goes to the user's node. Without one, it follows the task
+    // that gets its node first.
     let allowed: BTreeSet<NodeId> = draft
         .nodes()
         .filter(|node| with_data.iter().any(|it| it.spec.task.allows(node)))
         .map(|it| it.id)
         .collect();
+    let is_usable = |id: &NodeId| {
+        let node = draft.node(*id);
+        allowed.contains(id) && node.is_some_and(|it| filter::check_availability(it).is_ok())
+    };
+    let mut of_user = with_data.iter().filter_map(|it| state.deployed_on(it));
+    if let Some(node) = of_user.find(is_usable) {
+        return [node].into();
+    }
+
     let in_use: BTreeSet<NodeId> = members
         .iter()
         .flat_map(|it| draft.tasks_of(it.id))

@@ -64,7 +64,7 @@ pub(super) fn annotate_removals(
         });
         candidate.volume_affinity = VolumeAffinity {
             refusal,
-            volumes_elsewhere: 0,
+            ..VolumeAffinity::default()
         };
     }
 }

@@ -93,7 +93,7 @@ impl StackPlan {
 
         let mut after = plan.finish(state)?;
         if let Some(node) = spec.node {
-            plan.record_relative_paths(&mut after, &deployed, node)?;
+            plan.place_new_data(&mut after, &deployed, node)?;
         }
 
         for (service, route) in after
@@ -301,8 +301,9 @@ impl StackPlan {
         self.describe(&service.spec.name, PlannedAction::Remove { tasks });
     }
 
-    /// Makes `node`, which has the Compose files, the home of the services' relative paths.
-    fn record_relative_paths(
+    /// Makes `node`, which has the Compose files, the home of the services' relative paths, and the
+    /// first choice for their other new data.
+    fn place_new_data(
         &mut self,
         after: &mut State,
         services: &BTreeSet<Name>,
@@ -314,8 +315,10 @@ impl StackPlan {
             };
 
             let paths = volumes::relative_paths(after, service, node);
+            let preference = volumes::prefer_node(after, service, node);
+
             self.warn(name, paths.warnings);
-            for change in paths.changes {
+            for change in paths.changes.into_iter().chain(preference) {
                 self.apply(after, change)?;
             }
         }

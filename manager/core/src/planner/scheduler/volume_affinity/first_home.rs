@@ -1,7 +1,8 @@
 //! Chooses the home of volumes that have none yet.
 //!
 //! This placement is permanent, and it also decides where all services run that share the volumes.
-//! So existing data comes first, and then the needs of that whole group.
+//! So existing data comes first, then the needs of that whole group, and then the node on which the
+//! user has deployed.
 
 use super::{REPORTS_WAIT, SLOW_ENGINE_WAIT, TaskData, await_reports, has_content, prefer, refuse};
 use crate::planner::draft::Draft;
@@ -53,6 +54,15 @@ pub(super) fn annotate(
         narrow(draft, data, member, candidates, suits);
     }
     suit_reservations(draft, data, &others, candidates);
+
+    // Further replicas with volumes of their own spread over the nodes.
+    if data.task.slot == FIRST_SLOT
+        && let Some(node) = draft.state.deployed_on(data.group.service)
+    {
+        for candidate in candidates {
+            candidate.volume_affinity.is_away_from_user = candidate.node != node;
+        }
+    }
 }
 
 fn reports_wait(draft: &Draft<'_>, name: &VolumeName) -> Duration {
