@@ -100,8 +100,8 @@ pub struct BackupPolicy {
 
 /// A snapshot of restic, with the volumes of one group as they were at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Snapshot {
-    pub id: SnapshotId,
+pub struct Backup {
+    pub id: BackupId,
     /// It has all that was written before this time.
     pub time: WallTime,
     /// It is empty for a snapshot of the cluster state.
@@ -118,7 +118,7 @@ pub struct Snapshot {
 /// The hexadecimal ID of a snapshot, or its beginning.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct SnapshotId(String);
+pub struct BackupId(String);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the ID of a snapshot has 8 to 64 hexadecimal digits (see `skep backup ls`)")]
@@ -171,13 +171,13 @@ pub struct BackupHook {
 /// The snapshots that a job removes from the repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotsToForget {
-    pub snapshots: Vec<SnapshotId>,
+    pub snapshots: Vec<BackupId>,
 }
 
 /// The answer to a job that saves something.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedSnapshot {
-    pub id: SnapshotId,
+    pub id: BackupId,
     pub size_bytes: u64,
     pub empty: BTreeSet<VolumeName>,
     /// These volumes bind a folder that a restore could not replace, and are not in the snapshot.
@@ -219,7 +219,7 @@ impl BackupSettings {
 }
 
 impl SavedSnapshot {
-    pub fn of(id: SnapshotId) -> SavedSnapshot {
+    pub fn of(id: BackupId) -> SavedSnapshot {
         SavedSnapshot {
             id,
             size_bytes: 0,
@@ -236,26 +236,26 @@ impl BackupPolicy {
     }
 }
 
-impl SnapshotId {
+impl BackupId {
     /// Some versions of restic print only the first eight digits.
-    pub fn matches(&self, other: &SnapshotId) -> bool {
+    pub fn matches(&self, other: &BackupId) -> bool {
         self.0.starts_with(&other.0) || other.0.starts_with(&self.0)
     }
 }
 
-impl FromStr for SnapshotId {
+impl FromStr for BackupId {
     type Err = BadSnapshotId;
 
-    fn from_str(text: &str) -> Result<SnapshotId, BadSnapshotId> {
+    fn from_str(text: &str) -> Result<BackupId, BadSnapshotId> {
         if (8..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_hexdigit()) {
-            Ok(SnapshotId(text.to_ascii_lowercase()))
+            Ok(BackupId(text.to_ascii_lowercase()))
         } else {
             Err(BadSnapshotId)
         }
     }
 }
 
-impl fmt::Display for SnapshotId {
+impl fmt::Display for BackupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
     }

@@ -7,7 +7,7 @@
 //! An object is given by its name, its ID or a prefix of its ID. A node can also be `self`, the one
 //! on which the user runs the command.
 
-use crate::backup::SnapshotId;
+use crate::backup::BackupId;
 use crate::cluster::alert::ReceiverKind;
 use crate::config::{Blob, ConfigKind, NewConfig};
 use crate::domains::{DomainName, DomainSettingsUpdate};
@@ -371,7 +371,7 @@ pub struct NewVolume {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VolumeRestore {
     pub volume: String,
-    pub snapshot: Option<SnapshotId>,
+    pub snapshot: Option<BackupId>,
     pub not_after: Option<WallTime>,
     /// With a new name, the snapshot becomes a new volume, and the given one stays as it is.
     pub new_name: Option<Name>,

@@ -3,7 +3,7 @@
 //! It uses no cache, and its temporary files are in memory, so it writes nothing to an SD card.
 //! Dropping a call kills it.
 
-use common::backup::{BackupRepository, S3_VARIABLES, SftpServer, SnapshotId};
+use common::backup::{BackupId, BackupRepository, S3_VARIABLES, SftpServer};
 use common::formats::text::one_line;
 use common::secret::Secret;
 use runtime::files;
@@ -88,7 +88,7 @@ pub struct ListedSnapshot {
     #[serde(default)]
     pub tags: Vec<String>,
     /// The ID that it had before its tags were changed.
-    original: Option<SnapshotId>,
+    original: Option<BackupId>,
 }
 
 impl ResticError {
@@ -107,7 +107,7 @@ impl ResticError {
 }
 
 impl ListedSnapshot {
-    fn id(&self) -> Result<SnapshotId, ResticError> {
+    fn id(&self) -> Result<BackupId, ResticError> {
         self.id.parse().map_err(|_| ResticError::UnexpectedOutput)
     }
 }
@@ -167,7 +167,7 @@ impl Restic {
         folder: &Path,
         tags: impl IntoIterator<Item = impl ToString>,
         spawn: impl FnOnce(&mut Command) -> io::Result<Child>,
-    ) -> Result<SnapshotId, ResticError> {
+    ) -> Result<BackupId, ResticError> {
         // A write through `mmap` may leave a file's times as they are, so all files are read.
         let mut command = self.command(&["backup", "--json", "--quiet", "--force", "."]);
         command.current_dir(folder);
@@ -179,9 +179,9 @@ impl Restic {
     /// Replaces the tags of a snapshot, which gives it a new ID.
     pub async fn set_tags(
         &self,
-        snapshot: &SnapshotId,
+        snapshot: &BackupId,
         tags: impl IntoIterator<Item = impl ToString>,
-    ) -> Result<SnapshotId, ResticError> {
+    ) -> Result<BackupId, ResticError> {
         let tags = format!("--set={}", tag_list(tags));
         let command = self.command(&["tag", &tags, &snapshot.to_string()]);
         self.run(command, &[]).await?;
@@ -210,7 +210,7 @@ impl Restic {
         name: &str,
         content: &[u8],
         tag: &str,
-    ) -> Result<SnapshotId, ResticError> {
+    ) -> Result<BackupId, ResticError> {
         let mut command = self.command(&["backup", "--json", "--quiet", "--stdin"]);
         command.args(["--stdin-filename", name, "--tag", tag]);
 
@@ -225,7 +225,7 @@ impl Restic {
     /// Restores these paths of the snapshot, each below the `target`.
     pub async fn restore(
         &self,
-        snapshot: &SnapshotId,
+        snapshot: &BackupId,
         paths: &[String],
         target: &Path,
     ) -> Result<(), ResticError> {
@@ -244,7 +244,7 @@ impl Restic {
     }
 
     /// Lists their files, because `restic snapshots` would leave out one that it fails to load.
-    pub async fn snapshot_ids(&self) -> Result<Vec<SnapshotId>, ResticError> {
+    pub async fn snapshot_ids(&self) -> Result<Vec<BackupId>, ResticError> {
         let command = self.command(&["list", "snapshots", "--no-lock", "--quiet"]);
         let output = self.run(command, &[]).await?;
 
@@ -256,7 +256,7 @@ impl Restic {
     }
 
     /// Returns the newest snapshot with the tag, if there is one.
-    pub async fn newest(&self, tag: &str) -> Result<Option<SnapshotId>, ResticError> {
+    pub async fn newest(&self, tag: &str) -> Result<Option<BackupId>, ResticError> {
         let listed = self.list(&["--tag", tag]).await?;
         listed.last().map(ListedSnapshot::id).transpose()
     }
@@ -269,18 +269,14 @@ impl Restic {
         Ok(listed.into_iter().rev().take_while(lacks_tag).collect())
     }
 
-    pub async fn read_file(
-        &self,
-        snapshot: &SnapshotId,
-        name: &str,
-    ) -> Result<Vec<u8>, ResticError> {
+    pub async fn read_file(&self, snapshot: &BackupId, name: &str) -> Result<Vec<u8>, ResticError> {
         let snapshot = snapshot.to_string();
         let command = self.command(&["dump", "--no-lock", "--quiet", &snapshot, name]);
         self.run(command, &[]).await
     }
 
     /// Deletes the snapshots, and the data that no other one needs.
-    pub async fn forget(&self, snapshots: &[SnapshotId]) -> Result<(), ResticError> {
+    pub async fn forget(&self, snapshots: &[BackupId]) -> Result<(), ResticError> {
         let mut command = self.command(&["forget", "--quiet", "--prune"]);
         command.args(snapshots.iter().map(ToString::to_string));
         self.run(command, &[]).await.map(drop)
@@ -465,7 +461,7 @@ async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
     Ok(String::from_utf8_lossy_owned(errors))
 }
 
-fn snapshot_id(output: &[u8]) -> Result<SnapshotId, ResticError> {
+fn snapshot_id(output: &[u8]) -> Result<BackupId, ResticError> {
     let mut lines = output.split(|it| *it == b'\n');
     let summary = lines.find_map(|it| serde_json::from_slice::<Summary>(it).ok());
 

@@ -16,7 +16,7 @@ use agent_core::container::ContainerId;
 use agent_core::replication::backup_attempts::{ATTEMPTS_MAX, copies_whole};
 use common::TaskId;
 use common::backup::{
-    BackupHook, BackupJob, BackupWork, STATE_FILE, STATE_TAG, SavedSnapshot, SnapshotId,
+    BackupHook, BackupId, BackupJob, BackupWork, STATE_FILE, STATE_TAG, SavedSnapshot,
     UNVERIFIED_TAG, VolumesToSave,
 };
 use common::formats::text::one_line;
@@ -445,9 +445,9 @@ async fn save_state(
 /// by ID. So the snapshot keeps its tags while another client uses the repository.
 async fn tag_verified(
     restic: &Restic,
-    snapshot: SnapshotId,
+    snapshot: BackupId,
     given: &VolumesToSave,
-) -> Result<SnapshotId, ResticError> {
+) -> Result<BackupId, ResticError> {
     match restic.set_tags(&snapshot, &given.volumes).await {
         Err(error) if error.is_locked() => {
             tracing::warn!(%error, %snapshot, "cannot tag a verified snapshot");

@@ -1,6 +1,6 @@
 //! Decides which snapshots are kept.
 
-use super::{Snapshot, SnapshotId};
+use super::{Backup, BackupId};
 use crate::WallTime;
 use crate::time::calendar::month;
 use crate::volume::VolumeName;
@@ -26,8 +26,8 @@ impl Retention {
     /// `snapshots` are in the order in which they were made, which holds even if a clock was wrong.
     ///
     /// Each volume has its own history. So one whose backups fail keeps its old snapshots.
-    pub fn expired(self, snapshots: &[Snapshot]) -> Vec<SnapshotId> {
-        let mut histories: BTreeMap<Option<&VolumeName>, Vec<&Snapshot>> = BTreeMap::new();
+    pub fn expired(self, snapshots: &[Backup]) -> Vec<BackupId> {
+        let mut histories: BTreeMap<Option<&VolumeName>, Vec<&Backup>> = BTreeMap::new();
         for snapshot in snapshots.iter().rev() {
             if snapshot.volumes.is_empty() {
                 histories.entry(None).or_default().push(snapshot);
@@ -37,7 +37,7 @@ impl Retention {
             }
         }
 
-        let kept: BTreeSet<&SnapshotId> = histories
+        let kept: BTreeSet<&BackupId> = histories
             .iter()
             .flat_map(|(volume, history)| self.kept(*volume, history))
             .map(|it| &it.id)
@@ -46,20 +46,16 @@ impl Retention {
         all.filter(|it| !kept.contains(it)).cloned().collect()
     }
 
-    fn kept<'a>(
-        self,
-        volume: Option<&VolumeName>,
-        newest_first: &[&'a Snapshot],
-    ) -> Vec<&'a Snapshot> {
+    fn kept<'a>(self, volume: Option<&VolumeName>, newest_first: &[&'a Backup]) -> Vec<&'a Backup> {
         let last = self.last.max(1) as usize;
-        let mut kept: Vec<&Snapshot> = newest_first.iter().copied().take(last).collect();
+        let mut kept: Vec<&Backup> = newest_first.iter().copied().take(last).collect();
 
         kept.extend(newest_of_periods(newest_first, self.daily, day));
         kept.extend(newest_of_periods(newest_first, self.weekly, week));
         kept.extend(newest_of_periods(newest_first, self.monthly, month));
 
         // A disk that is not mounted can look like an empty volume for months.
-        let is_empty = |it: &Snapshot| volume.is_some_and(|volume| it.empty.contains(volume));
+        let is_empty = |it: &Backup| volume.is_some_and(|volume| it.empty.contains(volume));
         let with_data = || newest_first.iter().copied().filter(|it| !is_empty(it));
         kept.extend(with_data().next());
         kept.extend(with_data().find(|it| !it.has_failed_hook));
@@ -68,10 +64,10 @@ impl Retention {
 }
 
 fn newest_of_periods<'a, P: PartialEq>(
-    newest_first: &[&'a Snapshot],
+    newest_first: &[&'a Backup],
     count: u32,
     period_of: fn(WallTime) -> P,
-) -> Vec<&'a Snapshot> {
+) -> Vec<&'a Backup> {
     let mut newest = newest_first.to_vec();
     newest.dedup_by_key(|it| period_of(it.time));
     newest.truncate(count as usize);
@@ -124,8 +120,8 @@ mod tests {
         monthly: 0,
     };
 
-    fn snapshot(day: u64, volume: &str) -> Snapshot {
-        Snapshot {
+    fn snapshot(day: u64, volume: &str) -> Backup {
+        Backup {
             id: format!("{day:04}{:04}", volume.len()).parse().unwrap(),
             time: WallTime(day * DAY_MILLIS),
             volumes: [VolumeName::new(volume)].into(),
@@ -136,7 +132,7 @@ mod tests {
         }
     }
 
-    fn kept_days(retention: Retention, snapshots: &[Snapshot]) -> Vec<u64> {
+    fn kept_days(retention: Retention, snapshots: &[Backup]) -> Vec<u64> {
         let expired = retention.expired(snapshots);
         let kept = snapshots.iter().filter(|it| !expired.contains(&it.id));
         kept.map(|it| day(it.time)).collect()
@@ -144,7 +140,7 @@ mod tests {
 
     #[test]
     fn the_last_snapshot_of_each_period_stays() {
-        let daily: Vec<Snapshot> = (0..70).map(|it| snapshot(it, "db")).collect();
+        let daily: Vec<Backup> = (0..70).map(|it| snapshot(it, "db")).collect();
         let retention = Retention {
             weekly: 3,
             monthly: 3,
@@ -165,7 +161,7 @@ mod tests {
 
     #[test]
     fn doubtful_snapshots_do_not_replace_the_last_good_one() {
-        let mut snapshots: Vec<Snapshot> = (0..9).map(|it| snapshot(it, "db")).collect();
+        let mut snapshots: Vec<Backup> = (0..9).map(|it| snapshot(it, "db")).collect();
         for (day, snapshot) in snapshots.iter_mut().enumerate() {
             snapshot.volumes.insert(VolumeName::new("settings"));
             snapshot.has_failed_hook = day > 1;

@@ -1,7 +1,7 @@
 //! The backups of a cluster, as shown to users.
 
 use crate::WallTime;
-use crate::backup::{Location, SnapshotId};
+use crate::backup::{BackupId, Location};
 use crate::volume::VolumeName;
 
 /// The settings of the backups in words, their progress and their snapshots.
@@ -26,7 +26,7 @@ pub struct BackupStatus {
 /// A snapshot of the backups, as shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotView {
-    pub id: SnapshotId,
+    pub id: BackupId,
     pub time: WallTime,
     /// A snapshot without volumes has the cluster state.
     pub volumes: Vec<VolumeName>,

@@ -8,7 +8,7 @@
 use super::VolumeName;
 use super::kept::{Kept, KeptReason};
 use super::standby::StandbyPolicy;
-use crate::backup::{BackupRepository, Snapshot, SnapshotId};
+use crate::backup::{Backup, BackupId, BackupRepository};
 use crate::id::{IdGen, NodeId, ReplicationId, Version};
 use crate::time::{Stamp, WallTime};
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ pub struct Rescue {
 /// The snapshot from which a replication restores its volumes, and how it installs them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
-    pub snapshot: SnapshotId,
+    pub snapshot: BackupId,
     /// The name in the snapshot, if the only volume gets another one.
     pub saved_as: Option<VolumeName>,
     /// It is zero if the size is unknown.
@@ -298,7 +298,7 @@ impl ReplicationOrder {
 }
 
 impl Restore {
-    pub fn of(snapshot: &Snapshot, volumes: &BTreeSet<VolumeName>) -> Restore {
+    pub fn of(snapshot: &Backup, volumes: &BTreeSet<VolumeName>) -> Restore {
         let has_all = snapshot.volumes.is_subset(volumes);
         Restore {
             snapshot: snapshot.id.clone(),

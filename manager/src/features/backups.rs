@@ -7,8 +7,8 @@ use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use common::NodeId;
 use common::backup::{
-    BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, Location, SavedSnapshot,
-    SnapshotId,
+    BackupId, BackupJob, BackupRepository, BackupSettingsUpdate, BackupWork, Location,
+    SavedSnapshot,
 };
 use common::command::Risks;
 use common::formats::text::one_line;
@@ -87,7 +87,7 @@ fn is_on_system_disk(location: &Location) -> bool {
 pub(crate) async fn find_lost(
     cluster: &ClusterHandle,
     limit: Duration,
-) -> OperationResult<Vec<SnapshotId>> {
+) -> OperationResult<Vec<BackupId>> {
     // These records are older than the list, so a snapshot that is saved meanwhile is not lost.
     let state = cluster.state();
     let listed = list(cluster, &state, limit).await?;
@@ -99,7 +99,7 @@ async fn list(
     cluster: &ClusterHandle,
     state: &State,
     limit: Duration,
-) -> OperationResult<Vec<SnapshotId>> {
+) -> OperationResult<Vec<BackupId>> {
     let job = BackupJob {
         repository: requests::settings(state)?.repository.clone(),
         work: BackupWork::List,
@@ -115,7 +115,7 @@ async fn list(
         .map_err(|it| node_error(cluster, node, it))
 }
 
-fn snapshot_ids(answer: Option<frame::Of>) -> StreamResult<Vec<SnapshotId>> {
+fn snapshot_ids(answer: Option<frame::Of>) -> StreamResult<Vec<BackupId>> {
     let Some(frame::Of::SnapshotIds(listed)) = answer else {
         return Err(NodeStreamError::Unexpected);
     };
@@ -140,7 +140,7 @@ async fn mark_found(cluster: &ClusterHandle) -> OperationResult {
 }
 
 /// Makes the records agree with the repository. Returns the snapshots that are newly lost.
-async fn update_records(cluster: &ClusterHandle) -> OperationResult<Vec<SnapshotId>> {
+async fn update_records(cluster: &ClusterHandle) -> OperationResult<Vec<BackupId>> {
     mark_found(cluster).await?;
 
     let state = cluster.state();

@@ -34,7 +34,7 @@
 
 use super::Malformed;
 use crate::v1;
-use common::backup::{Location, SnapshotId};
+use common::backup::{BackupId, Location};
 use common::config::{Blob, Digest};
 use common::domains::{AllowedClients, DnsProvider, DomainName, ForwardAuth, RoutePath};
 use common::image::ImageRef;
@@ -122,7 +122,7 @@ macro_rules! texts {
     )*};
 }
 
-texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, SnapshotId, Subnet }
+texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, BackupId, Subnet }
 texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath, GitSource }
 
 impl Field<u64> for Duration {

@@ -4,7 +4,7 @@ use crate::state::backups::{BackupChange, BackupPart, PartResult};
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::{State, lookup};
 use common::backup::{
-    BackupHook, BackupJob, BackupSettings, BackupWork, SavedSnapshot, Snapshot, SnapshotsToForget,
+    Backup, BackupHook, BackupJob, BackupSettings, BackupWork, SavedSnapshot, SnapshotsToForget,
     VolumesToSave,
 };
 use common::task::{Task, TaskState};
@@ -114,7 +114,7 @@ impl Assignment {
         });
 
         PartResult {
-            snapshot: Some(Snapshot {
+            snapshot: Some(Backup {
                 id: saved.id,
                 time,
                 volumes,

@@ -10,9 +10,7 @@ use crate::state::lookup::{self, node_name, service_name};
 use crate::state::replications::ReplicationChange;
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::{State, homes};
-use common::backup::{
-    BackupRepository, BackupSettings, BackupSettingsUpdate, Snapshot, SnapshotId,
-};
+use common::backup::{Backup, BackupId, BackupRepository, BackupSettings, BackupSettingsUpdate};
 use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::time::calendar::rfc3339;
@@ -143,7 +141,7 @@ pub fn check_no_damage(state: &State) -> Answer<()> {
     }
 }
 
-pub fn check_none_lost(lost: &[SnapshotId]) -> Answer<()> {
+pub fn check_none_lost(lost: &[BackupId]) -> Answer<()> {
     if lost.is_empty() {
         return Ok(());
     }
@@ -207,8 +205,8 @@ fn find_snapshot<'a>(
     state: &'a State,
     volume: &VolumeName,
     given: &VolumeRestore,
-) -> Answer<&'a Snapshot> {
-    let is_wanted = |it: &&Snapshot| {
+) -> Answer<&'a Backup> {
+    let is_wanted = |it: &&Backup| {
         it.volumes.contains(volume)
             && given.snapshot.as_ref().is_none_or(|id| id.matches(&it.id))
             && given.not_after.is_none_or(|time| it.time <= time)
@@ -249,7 +247,7 @@ fn unused_name(state: &State, name: &Name) -> Answer<VolumeName> {
 fn plan_in_place(
     draft: &Draft<'_>,
     name: &VolumeName,
-    snapshot: &Snapshot,
+    snapshot: &Backup,
     target: NodeId,
 ) -> Answer<(BTreeSet<VolumeName>, Vec<String>)> {
     let state = draft.state;
@@ -290,7 +288,7 @@ fn risks_in_place(
     draft: &Draft<'_>,
     group: &VolumeGroup,
     volumes: &BTreeSet<VolumeName>,
-    snapshot: &Snapshot,
+    snapshot: &Backup,
     target: NodeId,
 ) -> Vec<String> {
     let state = draft.state;
@@ -422,7 +420,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
 }
 
 /// Returns why these volumes of the snapshot may not have what a user expects.
-fn doubts(state: &State, snapshot: &Snapshot, volumes: &BTreeSet<VolumeName>) -> Vec<String> {
+fn doubts(state: &State, snapshot: &Backup, volumes: &BTreeSet<VolumeName>) -> Vec<String> {
     let id = &snapshot.id;
     let empty = snapshot.empty.intersection(volumes);
     let mut doubts: Vec<String> = empty
@@ -459,7 +457,7 @@ fn doubts(state: &State, snapshot: &Snapshot, volumes: &BTreeSet<VolumeName>) ->
 }
 
 /// Returns those of `all` that the snapshot has, also as a path inside another one.
-fn saved_in(snapshot: &Snapshot, all: &BTreeSet<VolumeName>) -> BTreeSet<VolumeName> {
+fn saved_in(snapshot: &Backup, all: &BTreeSet<VolumeName>) -> BTreeSet<VolumeName> {
     let listed = all & &snapshot.volumes;
     let is_saved = |volume: &&VolumeName| {
         listed.contains(volume) || listed.iter().any(|it| homes::contains_path(it, volume))

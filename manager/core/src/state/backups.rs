@@ -8,7 +8,7 @@ use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::restore_points::PointCopy;
 use crate::state::{State, homes, volume_groups};
 use common::WallTime;
-use common::backup::{BackupRepository, BackupSettings, Location, Snapshot, SnapshotId};
+use common::backup::{Backup, BackupId, BackupRepository, BackupSettings, Location};
 use common::secret::Secret;
 use common::volume::{Volume, VolumeKind, VolumeName};
 use serde::{Deserialize, Serialize};
@@ -24,9 +24,9 @@ const LOST_MAX: usize = 1_000;
 pub struct Backups {
     pub settings: Option<BackupSettings>,
     /// The oldest comes first.
-    pub snapshots: Vec<Snapshot>,
+    pub snapshots: Vec<Backup>,
     /// The repository lacked these, perhaps only because its disk was not mounted.
-    pub lost: Vec<Snapshot>,
+    pub lost: Vec<Backup>,
     /// The number of the current run, or of the last one.
     pub run: u64,
     /// What the current run has yet to do.
@@ -65,7 +65,7 @@ pub struct CheckResult {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FormerRepository {
     pub location: Location,
-    pub snapshots: Vec<Snapshot>,
+    pub snapshots: Vec<Backup>,
     pub damage: Option<Damage>,
 }
 
@@ -121,9 +121,9 @@ pub enum BackupChange {
         result: PartResult,
     },
     /// The repository does not have these snapshots.
-    MarkLost(Vec<SnapshotId>),
+    MarkLost(Vec<BackupId>),
     /// The repository has these lost snapshots again.
-    MarkFound(Vec<SnapshotId>),
+    MarkFound(Vec<BackupId>),
     /// Starts a run of only the volumes for which a restore point waits. It saves no state, whose
     /// recovery would repeat the deployment.
     StartForRestorePoints,
@@ -132,8 +132,8 @@ pub enum BackupChange {
 /// The result of one part of a backup run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartResult {
-    pub snapshot: Option<Snapshot>,
-    pub forgotten: Vec<SnapshotId>,
+    pub snapshot: Option<Backup>,
+    pub forgotten: Vec<BackupId>,
     pub check: Option<CheckResult>,
     pub failure: Option<String>,
 }
@@ -157,22 +157,19 @@ impl Backups {
     }
 
     /// Returns the snapshots that have the volume, the newest first.
-    pub fn snapshots_of<'a>(
-        &'a self,
-        volume: &'a VolumeName,
-    ) -> impl Iterator<Item = &'a Snapshot> {
+    pub fn snapshots_of<'a>(&'a self, volume: &'a VolumeName) -> impl Iterator<Item = &'a Backup> {
         let newest_first = self.snapshots.iter().rev();
         newest_first.filter(|it| it.volumes.contains(volume))
     }
 
-    pub(super) fn time_of(&self, id: &SnapshotId) -> Option<WallTime> {
+    pub(super) fn time_of(&self, id: &BackupId) -> Option<WallTime> {
         let snapshot = self.snapshots.iter().find(|it| it.id == *id)?;
         Some(snapshot.time)
     }
 
     /// Returns the last of the earlier targets that has data of the volume.
     pub fn former_location_of(&self, volume: &VolumeName) -> Option<&Location> {
-        let has_data = |it: &Snapshot| it.volumes.contains(volume) && !it.empty.contains(volume);
+        let has_data = |it: &Backup| it.volumes.contains(volume) && !it.empty.contains(volume);
         let found = self
             .former
             .iter()
@@ -181,14 +178,14 @@ impl Backups {
     }
 
     /// Returns the recorded snapshots that are not among those of the repository.
-    pub fn lost_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+    pub fn lost_snapshots(&self, in_repository: &[BackupId]) -> Vec<BackupId> {
         let recorded = self.snapshots.iter().map(|it| &it.id);
         let lost = recorded.filter(|id| !in_repository.iter().any(|it| it.matches(id)));
         lost.cloned().collect()
     }
 
     /// Returns the lost snapshots that are among those of the repository.
-    pub fn found_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+    pub fn found_snapshots(&self, in_repository: &[BackupId]) -> Vec<BackupId> {
         let lost = self.lost.iter().map(|it| &it.id);
         let found = lost.filter(|id| in_repository.iter().any(|it| it.matches(id)));
         found.cloned().collect()
@@ -371,7 +368,7 @@ impl State {
     ///
     /// A user may go back several times, and so also return to writes that were undone. So this
     /// follows the data in use into the past, and leaves out what has happened to other data.
-    pub(crate) fn has_undone_writes(&self, snapshot: &Snapshot, volume: &VolumeName) -> bool {
+    pub(crate) fn has_undone_writes(&self, snapshot: &Backup, volume: &VolumeName) -> bool {
         let recorded = self.volume(volume).into_iter();
         let newest_first = recorded.flat_map(|it| &it.undone_writes).rev();
 
@@ -389,7 +386,7 @@ impl State {
     }
 
     /// Returns the snapshot that comes closest to the data that the volume should have.
-    pub(crate) fn best_snapshot<'a>(&'a self, volume: &'a VolumeName) -> Option<&'a Snapshot> {
+    pub(crate) fn best_snapshot<'a>(&'a self, volume: &'a VolumeName) -> Option<&'a Backup> {
         let with_data = || {
             let snapshots = self.backups().snapshots_of(volume);
             snapshots.filter(|it| !it.empty.contains(volume))
@@ -405,7 +402,7 @@ impl State {
         &'a self,
         volume: &'a VolumeName,
         time: WallTime,
-    ) -> Option<&'a Snapshot> {
+    ) -> Option<&'a Backup> {
         let best = self.best_snapshot(volume)?;
         (best.time > time && !self.has_undone_writes(best, volume)).then_some(best)
     }
@@ -415,7 +412,7 @@ impl State {
     pub(crate) fn snapshot_with_lost_writes<'a>(
         &'a self,
         volume: &'a VolumeName,
-    ) -> Option<&'a Snapshot> {
+    ) -> Option<&'a Backup> {
         let lost = self.volume(volume)?.lost_writes.as_ref()?;
         let synced_at = lost.after?;
 
@@ -427,7 +424,7 @@ impl State {
 
     /// Returns the snapshots that the retention no longer keeps, except those that a restore point
     /// needs, or that have lost writes.
-    pub(crate) fn expired_snapshots(&self) -> Vec<SnapshotId> {
+    pub(crate) fn expired_snapshots(&self) -> Vec<BackupId> {
         let Some(settings) = &self.backups().settings else {
             return Vec::new();
         };
@@ -445,7 +442,7 @@ impl State {
 
     /// Leaves out the expired snapshots. A run saves the state before it deletes them, so a
     /// restored state still lists them.
-    pub fn unexpectedly_lost_snapshots(&self, in_repository: &[SnapshotId]) -> Vec<SnapshotId> {
+    pub fn unexpectedly_lost_snapshots(&self, in_repository: &[BackupId]) -> Vec<BackupId> {
         let expired = self.expired_snapshots();
 
         let mut lost = self.backups().lost_snapshots(in_repository);
@@ -675,7 +672,7 @@ impl State {
 }
 
 /// In both lists, the oldest comes first.
-fn move_snapshots(ids: &[SnapshotId], from: &mut Vec<Snapshot>, to: &mut Vec<Snapshot>) {
+fn move_snapshots(ids: &[BackupId], from: &mut Vec<Backup>, to: &mut Vec<Backup>) {
     for snapshot in from.extract_if(.., |it| ids.contains(&it.id)) {
         let previous = to.iter().rposition(|it| it.time <= snapshot.time);
         to.insert(previous.map_or(0, |it| it + 1), snapshot);

@@ -13,7 +13,7 @@ use crate::state::backups::BackupPart;
 use crate::state::change::Change;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::volume_groups::{self, VolumeGroup};
-use common::backup::{Snapshot, SnapshotId};
+use common::backup::{Backup, BackupId};
 use common::service::{Service, ServiceSpec, TaskSpec};
 use common::volume::kept::{KEPT_FOR, KeptReason};
 use common::volume::replication::Replication;
@@ -65,7 +65,7 @@ pub enum PointCopy {
     AwaitsSnapshot {
         after_run: u64,
     },
-    Snapshot(SnapshotId),
+    Snapshot(BackupId),
     AwaitsStandby,
     Kept(ReplicationId),
 }
@@ -370,7 +370,7 @@ impl State {
         }
     }
 
-    pub(super) fn add_snapshot_to_points(&mut self, run: u64, snapshot: &Snapshot) {
+    pub(super) fn add_snapshot_to_points(&mut self, run: u64, snapshot: &Backup) {
         for part in self.parts_being_saved_mut() {
             if let PointCopy::AwaitsSnapshot { after_run } = part.copy
                 && run > after_run

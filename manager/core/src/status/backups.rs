@@ -7,7 +7,7 @@ use crate::requests::{self, RequestError};
 use crate::state::backups::{BackupFailure, BackupPart, Damage};
 use crate::state::{State, lookup, volume_groups};
 use common::WallTime;
-use common::backup::Snapshot;
+use common::backup::Backup;
 use common::formats::text::quoted;
 use common::status::backup::{BackupStatus, SnapshotView};
 use common::status::problem::{Problem, ProblemId, ProblemKind, Severity, Subject};
@@ -48,7 +48,7 @@ pub fn backup_status(
         FailureDetail::WithReason => damage.to_string(),
     }));
 
-    let snapshot = |snapshot: &Snapshot| SnapshotView {
+    let snapshot = |snapshot: &Backup| SnapshotView {
         id: snapshot.id.clone(),
         time: snapshot.time,
         volumes: snapshot.volumes.iter().cloned().collect(),

@@ -11,7 +11,7 @@ use crate::requests::replications::{
 };
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::{self, VolumeGroup};
-use common::backup::SnapshotId;
+use common::backup::BackupId;
 use common::command::VolumeRestore;
 use common::formats::text::quoted;
 use common::formats::units::display_duration;
@@ -344,7 +344,7 @@ fn without_standby(
 fn explain_restore(
     view: ClusterView<'_>,
     volume: &VolumeName,
-    snapshot: &SnapshotId,
+    snapshot: &BackupId,
 ) -> Option<String> {
     let request = VolumeRestore {
         volume: volume.to_string(),

@@ -2,7 +2,7 @@
 
 use crate::ca_rotation::authority;
 use crate::image_requests::{commit, node, web};
-use common::backup::{BackupRepository, BackupSettingsUpdate, Snapshot, SshAccess};
+use common::backup::{Backup, BackupRepository, BackupSettingsUpdate, SshAccess};
 use common::cluster::KeyDigest;
 use common::cluster::alert::{Receiver, ReceiverKind};
 use common::command::NodeUpdate;
@@ -392,7 +392,7 @@ fn backups_need_a_new_repository_and_passphrase_and_the_old_ones_stay() {
     world
         .set_up_backups("/old", "old")
         .expect("it is the first");
-    let snapshot = Snapshot {
+    let snapshot = Backup {
         id: "12345678".parse().expect("an ID"),
         time: WallTime::default(),
         volumes: [].into(),

@@ -13,7 +13,7 @@
 //! ```
 
 use super::World;
-use common::backup::{BackupRepository, BackupSettings, BackupWork, SavedSnapshot, SnapshotId};
+use common::backup::{BackupId, BackupRepository, BackupSettings, BackupWork, SavedSnapshot};
 use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::volume::PathState;
@@ -164,7 +164,7 @@ impl World {
         }
     }
 
-    fn restore_volume(&mut self, volume: &str, node: &str, snapshot: Option<SnapshotId>) {
+    fn restore_volume(&mut self, volume: &str, node: &str, snapshot: Option<BackupId>) {
         let given = VolumeRestore {
             volume: volume.to_owned(),
             snapshot,

@@ -20,7 +20,7 @@ mod upgrades;
 use crate::checks::Violation;
 use crate::world::World;
 use cards::{Card, Data};
-use common::backup::SnapshotId;
+use common::backup::BackupId;
 use common::cluster::FEATURE_LEVEL;
 use common::volume::VolumeName;
 use common::volume::kept::KeptReason;
@@ -41,7 +41,7 @@ struct Life {
     cards: BTreeMap<NodeId, Card>,
     /// The last image that the owner has made of each card.
     images: BTreeMap<NodeId, Card>,
-    snapshots: Vec<(SnapshotId, BTreeMap<VolumeName, Data>)>,
+    snapshots: Vec<(BackupId, BTreeMap<VolumeName, Data>)>,
     /// The state in the last backup.
     saved_state: Option<State>,
     repository: Option<commits::Repository>,

@@ -8,7 +8,7 @@ use crate::bootstrap;
 use crate::checks::Rule;
 use crate::machine::{Machine, Membership};
 use crate::{agent, faults, users};
-use common::backup::{BackupRepository, BackupSettings, Snapshot};
+use common::backup::{Backup, BackupRepository, BackupSettings};
 use common::cluster::FEATURE_LEVEL;
 use common::command::{Command, Risks};
 use common::node::{DownReason, Node, Role};
@@ -641,9 +641,9 @@ impl Life {
             .end_job(Lane::Backups, JobResult::Backup(Box::new(result)));
     }
 
-    fn take_snapshot(&mut self, part: &Assignment) -> Snapshot {
+    fn take_snapshot(&mut self, part: &Assignment) -> Backup {
         let id = format!("{:08}", self.snapshots.len());
-        let snapshot = Snapshot {
+        let snapshot = Backup {
             id: id.parse().expect("it has eight digits"),
             time: self.world.stamp().wall,
             volumes: part.volumes.clone(),

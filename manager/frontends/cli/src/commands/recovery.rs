@@ -8,7 +8,7 @@ use crate::terminal::out;
 use clap::{Args, Subcommand};
 use client::{Backup, Client, Recovery, RecoverySource, Rejoin};
 use command_line::RejoinOptions;
-use common::backup::{Location, SnapshotId};
+use common::backup::{BackupId, Location};
 use common::formats::units::display_bytes;
 use common::secret::Secret;
 use console::Term;
@@ -29,7 +29,7 @@ Examples:
         from: Option<Location>,
         /// Use this snapshot of the cluster state, instead of the newest one
         #[arg(long, value_name = "ID", requires = "from", conflicts_with = "file")]
-        snapshot: Option<SnapshotId>,
+        snapshot: Option<BackupId>,
         #[command(flatten)]
         ssh: SshFlags,
         #[command(flatten)]

@@ -5,7 +5,7 @@ use crate::error::CliError;
 use crate::terminal::out;
 use clap::Args;
 use common::backup::{
-    BackupRepository, Location, S3_VARIABLES, STATE_FILE, STATE_TAG, SnapshotId, SshAccess,
+    BackupId, BackupRepository, Location, S3_VARIABLES, STATE_FILE, STATE_TAG, SshAccess,
     UNVERIFIED_TAG,
 };
 use common::secret::Secret;
@@ -114,7 +114,7 @@ pub(in crate::commands) fn known_hosts(
 /// Returns the cluster state of the snapshot, or the newest one.
 pub(in crate::commands) async fn read_state(
     repository: BackupRepository,
-    snapshot: Option<SnapshotId>,
+    snapshot: Option<BackupId>,
 ) -> Result<Vec<u8>, CliError> {
     let passphrase = repository.password.clone();
     let spawn = tokio::process::Command::spawn;

@@ -11,7 +11,7 @@ use crate::terminal::out;
 use crate::terminal::progress::Screen;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, Watched};
-use common::backup::SnapshotId;
+use common::backup::BackupId;
 use common::command::{Command, Risks, VolumeRestore};
 use common::status::volume::VolumeView;
 use common::{Name, WallTime};
@@ -54,7 +54,7 @@ pub(in crate::commands) struct Restore {
     at: Option<Moment>,
     /// Use this snapshot, as listed by `skep backup ls`
     #[arg(long, value_name = "ID")]
-    snapshot: Option<SnapshotId>,
+    snapshot: Option<BackupId>,
     /// Create a new volume, and leave the existing one as it is
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<Name>,
