@@ -564,10 +564,6 @@ impl Agent {
             }
             Some(Request::Examine(request)) => return self.examine(requested.id, *request),
             Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
-            Some(Request::CheckPlace(place)) if let Some(subsystems) = &self.subsystems => {
-                let answer = subsystems.replications.check_place(place.clone());
-                return self.answer_in_session(requested.id, answer);
-            }
             Some(Request::Compose(request)) => {
                 let docker = self.subsystems.as_ref().map(|it| it.docker.clone());
                 let answer = compose_projects::answer(docker, request.clone());

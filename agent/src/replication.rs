@@ -1,21 +1,21 @@
-//! Carries out the orders for standbys, moves, failovers and restores of volumes, and saves
-//! them for [`backups`].
+//! Carries out the orders for standbys and snapshots, and saves volumes for [`backups`].
 //!
-//! The [`target`] of a replication does the work: it decides when to sync, stores the copy, puts
-//! the volumes in their places and reports to the leader. The [`source`] only answers its requests.
-//! A copy without an order is only reported ([`unlisted`]).
+//! The [`target`] of an order does the work: it decides when to sync, stores the snapshot, puts the
+//! volumes in their places and reports to the leader. The [`source`] only answers its requests. The
+//! [`inventory`] reports what the node has without an order.
 
 mod backups;
 mod disks;
+mod inventory;
 mod last_sync;
 mod records;
 mod source;
 pub(crate) mod stale_mounts;
 mod target;
-mod unlisted;
 mod unmount_order;
 
 pub(crate) use backups::Backup;
+pub(crate) use inventory::Inventory;
 pub(crate) use last_sync::LastSync;
 pub(crate) use records::erase_records;
 pub(crate) use source::run_if_requested;
@@ -29,13 +29,15 @@ use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
 use common::volume::VolumeName;
-use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::home_report::HomeReport;
+use common::volume::lineage::Lineage;
+use common::volume::replication::ReplicationReports;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
-use common::{NodeId, ReplicationId, TaskId};
+use common::volume::snapshot::SnapshotContent;
+use common::{NodeId, SnapshotId, TaskId};
 use copier::InstallError;
-use proto::v1::{Empty, PlaceOfCopy, frame};
 use runtime::supervisor::{OnFailure, Scope};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,27 +51,27 @@ const COPIES: &str = ".skep-copies";
 /// A copy leaves this much of a disk to the node's own tasks.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-type Orders = BTreeMap<ReplicationId, ReplicationOrder>;
+type Orders = BTreeMap<SnapshotId, ReplicationOrder>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    of_orders: BTreeMap<ReplicationId, Report>,
-    /// The volumes of each copy without an order.
-    unlisted: BTreeMap<ReplicationId, BTreeSet<VolumeName>>,
+    of_orders: BTreeMap<SnapshotId, Report>,
+    unlisted: BTreeMap<SnapshotId, SnapshotContent>,
+    lineages: BTreeMap<VolumeName, Lineage>,
 }
 
 impl Reports {
     pub(crate) fn is_empty(&self) -> bool {
-        self.of_orders.is_empty() && self.unlisted.is_empty()
+        self.of_orders.is_empty() && self.unlisted.is_empty() && self.lineages.is_empty()
     }
 }
 
-/// A report whose point gets its age when it is sent.
+/// A report whose last sync gets its age when it is sent.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Report {
     report: ReplicationReport,
-    /// The time of the point since this machine has booted. A point from the disk has none.
-    point_since_boot: Option<Duration>,
+    /// The time of the sync since this machine has booted. A time from the disk has none.
+    synced_since_boot: Option<Duration>,
 }
 
 /// What the source and the target need of their node.
@@ -79,6 +81,7 @@ pub(crate) struct Context {
     pub(crate) peers: Peers,
     pub(crate) data_dir: PathBuf,
     pub(crate) run_dir: PathBuf,
+    pub(crate) inventory: Inventory,
 }
 
 impl Context {
@@ -100,11 +103,10 @@ pub(crate) struct Replications {
     to_send: watch::Sender<Orders>,
     is_last_sync_due: watch::Sender<bool>,
     /// Each order whose target this node is has a task, which ends when its sender is dropped.
-    to_receive: BTreeMap<ReplicationId, watch::Sender<ReplicationOrder>>,
+    to_receive: BTreeMap<SnapshotId, watch::Sender<ReplicationOrder>>,
     reports: watch::Sender<Reports>,
-    /// The keys of `to_receive`, for [`unlisted::report`].
-    listed: watch::Sender<BTreeSet<ReplicationId>>,
-    /// An aborted replication may still be installing. It must not do so after a later one.
+    /// It is held while files move into or out of their places. An aborted operation may still be
+    /// installing, and must not do so after a later one.
     installing: Arc<Mutex<()>>,
 }
 
@@ -115,17 +117,14 @@ impl Replications {
         reports: watch::Sender<Reports>,
         home: watch::Sender<HomeReport>,
     ) -> Replications {
-        let listed = watch::Sender::default();
-        let links = context.data_dir.join(command_line::COPY_LINKS);
-        let search = unlisted::report(links, listed.subscribe(), reports.clone());
-        scope.spawn_until_cancelled("unlisted copies", OnFailure::Log, search);
+        let scans = context.inventory.report(reports.clone());
+        scope.spawn_until_cancelled("inventory", OnFailure::Log, scans);
 
         let to_send = watch::Sender::default();
         let checks = disks::report(context.clone(), to_send.subscribe(), home);
         scope.spawn_until_cancelled("disks", OnFailure::Log, checks);
 
         Replications {
-            listed,
             scope,
             node: context.peers.credentials().current().node,
             context,
@@ -148,32 +147,6 @@ impl Replications {
         ))
     }
 
-    /// Answers a manager that is about to stop tasks for the data at this path.
-    pub(crate) fn check_place(
-        &self,
-        place: PlaceOfCopy,
-    ) -> impl Future<Output = frame::Of> + use<> {
-        let context = self.context.clone();
-        let path = PathBuf::from(&place.path);
-
-        async move {
-            if let Some(mount_point) = context.find_unmounted(&path).await {
-                return frame::Of::Failure(format!(
-                    "no disk is mounted at {}: mount it, and try again",
-                    mount_point.display()
-                ));
-            }
-
-            if place.must_exist && disks::check(path).await == Some(DiskFailure::Missing) {
-                return frame::Of::Failure(format!(
-                    "it no longer has {}: mount the disk with the copy, or use another copy",
-                    place.path
-                ));
-            }
-            frame::Of::Complete(Empty {})
-        }
-    }
-
     /// Replaces all orders. The copy of an order that is no longer there stays on the disk.
     pub(crate) fn set_orders(&mut self, orders: Vec<ReplicationOrder>) {
         let (to_receive, to_send): (Orders, Orders) = orders
@@ -182,8 +155,9 @@ impl Replications {
             .partition(|(_, it)| it.target == self.node);
 
         send_if_new(&self.to_send, to_send);
-        self.listed
-            .send_replace(to_receive.keys().copied().collect());
+        self.context
+            .inventory
+            .set_ordered(to_receive.keys().copied().collect());
         self.to_receive.retain(|id, _| to_receive.contains_key(id));
 
         for (id, order) in to_receive {
@@ -198,7 +172,6 @@ impl Replications {
         LastSync {
             context: self.context.clone(),
             orders: self.to_send.subscribe(),
-            received: self.listed.subscribe(),
             is_due: self.is_last_sync_due.clone(),
         }
     }
@@ -229,25 +202,21 @@ impl Replications {
 }
 
 /// Returns the reports as the leader gets them now.
-pub(crate) fn with_ages(reports: &Reports) -> BTreeMap<ReplicationId, ReplicationReport> {
+pub(crate) fn with_ages(reports: &Reports) -> ReplicationReports {
     let now = runtime::clock::since_boot();
-
-    let with_age = |(id, stored): (&ReplicationId, &Report)| {
+    let with_age = |(id, stored): (&SnapshotId, &Report)| {
         let mut report = stored.report.clone();
-        if let Some(point) = &mut report.point {
-            point.age = stored.point_since_boot.map(|it| now.saturating_sub(it));
+        if let Some(synced) = &mut report.synced {
+            synced.age = stored.synced_since_boot.map(|it| now.saturating_sub(it));
         }
         (*id, report)
     };
-    let mut all: BTreeMap<_, _> = reports.of_orders.iter().map(with_age).collect();
 
-    for (id, volumes) in &reports.unlisted {
-        all.entry(*id).or_insert_with(|| ReplicationReport {
-            unlisted_volumes: volumes.clone(),
-            ..ReplicationReport::default()
-        });
+    ReplicationReports {
+        of_orders: reports.of_orders.iter().map(with_age).collect(),
+        unlisted: reports.unlisted.clone(),
+        lineages: reports.lineages.clone(),
     }
-    all
 }
 
 /// The name that the volume with this position in the order has in the copy.

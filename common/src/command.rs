@@ -7,7 +7,6 @@
 //! An object is given by its name, its ID or a prefix of its ID. A node can also be `self`, the one
 //! on which the user runs the command.
 
-use crate::backup::BackupId;
 use crate::cluster::alert::ReceiverKind;
 use crate::config::{Blob, ConfigKind, NewConfig};
 use crate::domains::{DomainName, DomainSettingsUpdate};
@@ -85,10 +84,10 @@ pub enum Command {
         stack: Name,
         to: Option<u32>,
     },
-    /// Restores the data of a restore point, and the version that wrote it.
+    /// Restores a version together with the snapshots from just before it was upgraded.
     RollBackStackWithData {
         stack: Name,
-        point: Option<u32>,
+        to: Option<u32>,
     },
     /// Ends a deployment that still waits for its migrations.
     CancelDeployment {
@@ -168,7 +167,7 @@ pub enum Command {
         volume: String,
         node: Option<String>,
     },
-    /// Dismisses the report of the writes that a failover has lost.
+    /// Accepts the live data of a volume, whatever it lacks.
     AcceptLostWrites {
         volume: String,
     },
@@ -177,11 +176,7 @@ pub enum Command {
         volume: Option<String>,
         update: Option<StandbyPolicyUpdate>,
     },
-    /// Puts a kept copy in the place of the data in use, which becomes a kept copy.
-    UseKeptCopy {
-        id: String,
-    },
-    RemoveKeptCopy {
+    RemoveSnapshot {
         id: String,
     },
     RestoreVolume {
@@ -367,11 +362,12 @@ pub struct NewVolume {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A volume to restore from a backup. By default, it is restored in place from its newest snapshot.
+/// A volume to restore. By default, it is restored in place from its newest backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VolumeRestore {
     pub volume: String,
-    pub snapshot: Option<BackupId>,
+    /// The ID of a snapshot or a backup, or its beginning.
+    pub snapshot: Option<String>,
     pub not_after: Option<WallTime>,
     /// With a new name, the snapshot becomes a new volume, and the given one stays as it is.
     pub new_name: Option<Name>,

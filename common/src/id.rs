@@ -96,8 +96,8 @@ id! {
     ConfigId config
     /// Identifies a network. A network with other settings for its tasks gets a new ID.
     NetworkId network
-    /// Identifies the copy of a group of volumes from one home on one other node.
-    ReplicationId replication
+    /// Identifies a snapshot or a standby, which is a folder on one node.
+    SnapshotId snapshot
 }
 
 /// The index of the Raft log entry that last changed an object.

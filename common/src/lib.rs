@@ -33,7 +33,7 @@ pub mod time;
 pub mod volume;
 
 pub use id::{
-    ClusterId, ConfigId, IdGen, NetworkId, NodeId, ReplicationId, ServiceId, TaskId, Version,
+    ClusterId, ConfigId, IdGen, NetworkId, NodeId, ServiceId, SnapshotId, TaskId, Version,
 };
 pub use name::Name;
 pub use time::{Stamp, Timestamp, WallTime};

@@ -5,10 +5,11 @@
 
 pub mod anonymous;
 pub mod home_report;
-pub mod kept;
+pub mod lineage;
 mod paths;
 pub mod placement;
 pub mod replication;
+pub mod snapshot;
 pub mod standby;
 pub mod writers;
 
@@ -16,10 +17,9 @@ pub use anonymous::is_anonymous;
 pub use paths::{PathState, is_system_path, parent_paths};
 
 use crate::container::VolumeMount;
-use crate::id::{NodeId, Version};
+use crate::id::NodeId;
 use crate::name::Name;
 use crate::time::{Stamp, Timestamp, WallTime};
-use kept::Kept;
 use serde::{Deserialize, Serialize};
 use standby::StandbyPolicy;
 use std::collections::BTreeMap;
@@ -140,21 +140,10 @@ pub struct Volume {
     pub standby: Option<StandbyPolicy>,
     /// Why the last move, failover or restore was aborted.
     pub move_failure: Option<String>,
-    /// The log entry with which the data in use has begun a new timeline. See [`kept`].
-    pub timeline_start: Version,
+    /// It grows whenever the live data is replaced on purpose, as by a failover or a restore, and
+    /// when a user accepts it. So a snapshot from an earlier epoch was left behind knowingly.
+    pub epoch: u64,
     pub lost_writes: Option<LostWrites>,
-    /// The last times that a user has gone back to earlier data, oldest first.
-    #[serde(default)]
-    pub undone_writes: Vec<UndoneWrites>,
-}
-
-/// The writes that a user has given up by going back to a snapshot or a kept copy. The snapshots
-/// from that period are the newest ones, but have what the user wanted to get rid of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UndoneWrites {
-    /// The time of the data to which the user has gone back.
-    pub after: WallTime,
-    pub undone_at: WallTime,
 }
 
 /// What a failover has lost that no user was asked about. It stays until a user accepts the loss,
@@ -163,7 +152,7 @@ pub struct UndoneWrites {
 pub struct LostWrites {
     /// The name of the node that has taken the writes.
     pub former_home: String,
-    /// The last point of the standby. A leader that was elected during the failover may lack it.
+    /// The time of the standby's last sync.
     pub after: Option<WallTime>,
     pub failed_over_at: WallTime,
     /// The number of failovers before this one whose loss no user has accepted either.
@@ -195,7 +184,7 @@ string_enum! {
         Command = "which a user has chosen",
         Move = "to which it was moved",
         Failover = "whose standby has taken over",
-        Restore = "on which it was restored from a backup",
+        Restore = "on which it was restored",
     }
 }
 
@@ -206,8 +195,6 @@ pub struct VolumeHolder {
     pub phase: VolumeHolderPhase,
     /// This is set after `skep node rm`. The data is still on the machine's disk.
     pub removed_node: Option<NodeIdentity>,
-    /// This is set while the node has the data that it had as the home.
-    pub kept: Option<Kept>,
     /// The named volume in which the node has last reported files.
     pub instance: Option<VolumeInstance>,
 }
@@ -275,8 +262,7 @@ impl Volume {
             standby: None,
             move_failure: None,
             lost_writes: None,
-            undone_writes: Vec::new(),
-            timeline_start: Version::default(),
+            epoch: 0,
         }
     }
 

@@ -318,8 +318,8 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
         Ok(())
     });
     eventually(|| {
-        // Unlike `volume prune`, this also gives up the copies that failovers have kept, and those
-        // that a volume shares with a bind mount.
+        // Unlike `volume prune`, this also gives up the snapshots, including those that a volume
+        // shares with a bind mount.
         let left = skep(lab, "volume ls -q").ok();
         let answers: Vec<String> = left
             .lines()
@@ -335,23 +335,9 @@ pub(crate) fn nothing_is_left(lab: &Lab) {
          find /run/skep/files -type f || true; kernel=$(nft list ruleset && ip route show table all); \
          echo \"$kernel\" | grep -E '\\b({PORT}|10\\.192)\\b' || true"
     );
-    let removals = rows(
-        lab.host(1),
-        &[
-            "events",
-            "--filter",
-            "type=node",
-            "--filter",
-            "event=remove",
-        ],
-    );
     for host in lab.hosts() {
-        let was_removed = removals.iter().any(|it| text(it, "Name") == host.name());
-
         eventually(|| {
-            let mut left = host.run(&["sh", "-c", &list]).lines();
-            // The cluster forgets the data that was set aside on a node that it removes.
-            left.retain(|it| !(was_removed && it.contains("-kept-")));
+            let left = host.run(&["sh", "-c", &list]).lines();
             ensure!(left.is_empty(), "{} still has {left:?}", host.name());
             Ok(())
         });

@@ -187,6 +187,24 @@ pub fn wait_running(lab: &Lab, host: &Host, service: &str, count: usize) {
     lab.wait_for(&what, WAIT_LIMIT, || running(host, service).len() == count);
 }
 
+/// Waits until `snapshot ls` on the first host has a snapshot with these values in the columns
+/// NODE, KIND and STATUS. Returns the ID of the newest one.
+#[track_caller]
+pub fn wait_for_snapshot(lab: &Lab, node: &str, kind: &str, status: &str) -> String {
+    let is_wanted =
+        |it: &&Value| it["Node"] == node && it["Kind"] == kind && it["Status"] == status;
+    let mut id = None;
+
+    let what = format!("{node} has a snapshot: {kind}, {status}");
+    lab.wait_for(&what, WAIT_LIMIT, || {
+        let listed = rows(lab.host(1), &["snapshot", "ls"]);
+        let found = listed.iter().rfind(is_wanted);
+        id = found.map(|it| text(it, "ID").to_owned());
+        id.is_some()
+    });
+    id.expect("the wait has ended")
+}
+
 /// The running containers of a service on a host, according to its Docker Engine.
 pub fn containers(host: &Host, service: &str) -> Vec<String> {
     let filter = format!("label=skep.service.name={service}");

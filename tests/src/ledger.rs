@@ -1,7 +1,8 @@
-//! A stack with `testbox ledger` on two volumes, and the checks of what it has confirmed.
+//! A stack with `testbox ledger` or SQLite on two volumes, and the checks of what it has confirmed.
 
 use crate::cluster::{WAIT_LIMIT, text};
 use crate::hosts::{Host, Lab};
+use crate::images::Image;
 use common::WallTime;
 use common::time::calendar::parse_rfc3339;
 use serde_json::Value;
@@ -11,7 +12,7 @@ use std::time::Duration;
 const COMPOSE: &str = r#"
 services:
   db:
-    image: box:1
+    image: IMAGE
     command: [ledger, /rows, /log, /report, "STOP_MS"]
     deploy:
       restart_policy: {delay: 1s}
@@ -24,6 +25,23 @@ services:
 volumes:
   rows: {x-standby: STANDBY}
 "#;
+
+/// SQLite in WAL mode reports like `testbox ledger`. When it stops, it deletes its log, which is
+/// most of a small database.
+const SQLITE: &str = r#"
+statements() {
+    echo "CREATE TABLE IF NOT EXISTS rows (padding); SELECT 'start ' || count(*) FROM rows;"
+    until [ -e /stop ]; do
+        echo "INSERT INTO rows VALUES (randomblob(100));"
+        echo "SELECT printf('commit %d %d', count(*), (julianday() - 2440587.5) * 864e5) FROM rows;"
+        sleep 0.1
+    done
+}
+echo upload >/log/upload
+sqlite3 /rows/db 'PRAGMA journal_mode = WAL'
+trap 'touch /stop; wait' TERM
+statements | sqlite3 -bail /rows/db >>/report &
+wait"#;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Settings<'a> {
@@ -38,6 +56,7 @@ pub struct Settings<'a> {
 pub struct Ledger<'a> {
     lab: &'a Lab,
     stack: String,
+    image: &'static str,
     report: PathBuf,
 }
 
@@ -57,17 +76,43 @@ pub struct Run {
 
 impl<'a> Ledger<'a> {
     pub fn deploy(lab: &'a Lab, stack: &str, settings: Settings<'_>) -> Ledger<'a> {
+        Ledger::deploy_image(lab, stack, "box:1", settings)
+    }
+
+    pub fn deploy_sqlite(lab: &'a Lab, stack: &str, settings: Settings<'_>) -> Ledger<'a> {
+        let image = Image::new("sqlite:1")
+            .installed("/bin/busybox")
+            .installed("/usr/bin/sqlite3")
+            .link("/bin/sh", "busybox")
+            .entrypoint(&["/bin/sh", "-c", SQLITE]);
+        lab.load_image(&image.archive());
+
+        Ledger::deploy_image(lab, stack, "sqlite:1", settings)
+    }
+
+    fn deploy_image(
+        lab: &'a Lab,
+        stack: &str,
+        image: &'static str,
+        settings: Settings<'_>,
+    ) -> Ledger<'a> {
         let report = lab.folder().join(format!("{stack}.ledger"));
         std::fs::write(&report, "").expect("the lab's folder is writable");
 
         let stack = stack.to_owned();
-        let ledger = Ledger { lab, stack, report };
+        let ledger = Ledger {
+            lab,
+            stack,
+            image,
+            report,
+        };
         ledger.update(settings);
         ledger
     }
 
     pub fn update(&self, settings: Settings<'_>) {
         let compose = COMPOSE
+            .replace("IMAGE", self.image)
             .replace("STOP_MS", &settings.stop.as_millis().to_string())
             .replace("CONSTRAINT", settings.constraint)
             .replace("STANDBY", settings.standby)

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/skep";
 pub const DEFAULT_DOCKER: &str = "unix:///var/run/docker.sock";
-/// This folder in the data directory has a symlink to each standby and kept copy on the node.
+/// This folder in the data directory has a symlink to each standby and snapshot on the node.
 pub const COPY_LINKS: &str = "copies";
 
 // Arguments of `skep volume export` and `skep-agent export`.

@@ -1,15 +1,13 @@
-//! Turns a replica into plain files. It needs no cluster, and leaves the replica as it is.
+//! Turns a standby or a snapshot into plain files. It needs no cluster, and changes neither.
 
 use crate::install::{copy_to, disk};
 use crate::replica::layout;
-use crate::{InstallError, Point, Replica, ReplicaError};
-use std::fs::{self, File};
-use std::io::Write as _;
+use crate::{InstallError, Replica, ReplicaError};
+use common::WallTime;
+use common::time::calendar::rfc3339;
+use common::volume::snapshot::SnapshotContent;
+use std::fs;
 use std::path::{Path, PathBuf};
-
-/// This file in a replica has the names by which users know its volumes, one in each line. In the
-/// replica itself, a volume is named after its position.
-const NAMES: &str = "names";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
@@ -34,10 +32,10 @@ pub enum ExportError {
     Install(#[from] InstallError),
 }
 
-/// The plain files that a replica was exported to, and the point that they are from.
+/// The plain files that a replica was exported to, and the time that they are from.
 #[derive(Debug)]
 pub struct Exported {
-    pub point: Point,
+    pub time: Option<WallTime>,
     /// Each volume has a folder or a file.
     pub paths: Vec<PathBuf>,
 }
@@ -46,46 +44,38 @@ pub struct Exported {
 #[derive(Debug)]
 pub struct FoundReplica {
     pub id: String,
-    folder: PathBuf,
-    /// The names of its volumes.
-    pub names: Vec<String>,
-}
-
-/// Stores the names of the volumes with the replica in this folder, unless it has them.
-pub fn write_names(folder: &Path, names: &[String]) -> Result<(), InstallError> {
-    let path = folder.join(NAMES);
-    let text = names.join("\n");
-    if fs::read_to_string(&path).is_ok_and(|it| it == text) {
-        return Ok(());
-    }
-
-    let mut file = File::create(&path).map_err(|it| disk(&path, it))?;
-    file.write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(|it| disk(&path, it))
+    pub folder: PathBuf,
+    pub content: SnapshotContent,
 }
 
 /// Copies all volumes of one replica into the new folder `to`. `replicas` has an entry for each
-/// replica, and `wanted` is the name of such an entry, or of a volume.
+/// replica, and `wanted` is the name of such an entry, or of a volume. For a volume, one replica
+/// must descend from all others.
 pub fn export(replicas: &Path, wanted: &str, to: &Path) -> Result<Exported, ExportError> {
     let found = find(replicas, wanted)?;
+
+    // The checkout lasts only while the replica is open.
     let replica = match Replica::open(&found.folder) {
         Err(ReplicaError::InUse(_)) => return Err(ExportError::InUse),
-        opened => opened?,
+        Err(ReplicaError::Promoted(_)) => None,
+        opened => Some(opened?),
     };
-    let point = replica.point().ok_or(ReplicaError::NoPoint(found.folder))?;
-    let checkout = replica.checkout()?;
+    let checkout = match &replica {
+        Some(replica) => replica.checkout()?,
+        None => found.folder.join(layout::PROMOTED),
+    };
 
     let to = fs::create_dir(to)
         .and_then(|()| fs::canonicalize(to))
         .map_err(|it| disk(to, it))?;
     let mut paths = Vec::new();
-    for (position, name) in found.names.iter().enumerate() {
-        let path = to.join(name.trim_start_matches('/'));
+    for (position, name) in found.content.lineages.keys().enumerate() {
+        let path = to.join(name.as_str().trim_start_matches('/'));
         copy_to(&checkout, &position.to_string(), &path)?;
         paths.push(path);
     }
-    Ok(Exported { point, paths })
+    let time = found.content.time;
+    Ok(Exported { time, paths })
 }
 
 /// Returns the replicas that have an entry in this folder.
@@ -104,11 +94,11 @@ pub fn list_replicas(replicas: &Path) -> Result<Vec<FoundReplica>, ExportError> 
     let mut all = Vec::new();
     for entry in entries.into_iter().flatten().flatten() {
         if let Ok(folder) = fs::canonicalize(entry.path())
-            && let Ok(names) = fs::read_to_string(folder.join(NAMES))
+            && let Ok(Some(content)) = Replica::describe(&folder)
         {
             all.push(FoundReplica {
                 id: entry.file_name().display().to_string(),
-                names: names.lines().map(str::to_owned).collect(),
+                content,
                 folder,
             });
         }
@@ -118,32 +108,43 @@ pub fn list_replicas(replicas: &Path) -> Result<Vec<FoundReplica>, ExportError> 
 }
 
 fn find(replicas: &Path, wanted: &str) -> Result<FoundReplica, ExportError> {
-    let (mut matching, others): (Vec<FoundReplica>, Vec<FoundReplica>) = list_replicas(replicas)?
-        .into_iter()
-        .partition(|it| it.id == wanted || it.names.iter().any(|name| name == wanted));
+    let (mut matching, others): (Vec<FoundReplica>, Vec<FoundReplica>) =
+        list_replicas(replicas)?.into_iter().partition(|it| {
+            it.id == wanted
+                || it
+                    .content
+                    .lineages
+                    .keys()
+                    .any(|name| name.as_str() == wanted)
+        });
+
+    let is_newest = |found: &FoundReplica| {
+        let mut rest = matching.iter().filter(|it| it.id != found.id);
+        rest.all(|it| it.content.is_ancestor_of(&found.content))
+    };
 
     let wanted = wanted.to_owned();
-    match matching.len() {
-        0 => Err(ExportError::NoCopy {
+    match matching.iter().position(is_newest) {
+        Some(position) => Ok(matching.swap_remove(position)),
+        None if matching.is_empty() => Err(ExportError::NoCopy {
             wanted,
             copies: others.iter().map(describe).collect(),
         }),
-        1 => Ok(matching.remove(0)),
-        _ => Err(ExportError::SeveralCopies {
+        None => Err(ExportError::SeveralCopies {
             wanted,
             copies: matching.iter().map(describe).collect(),
         }),
     }
 }
 
-/// Its age shows which of several copies is the standby.
 fn describe(found: &FoundReplica) -> String {
-    let mut facts = found.names.clone();
-
-    let written_at = fs::metadata(found.folder.join(layout::POINT)).and_then(|it| it.modified());
-    if let Ok(Ok(age)) = written_at.map(|it| it.elapsed()) {
-        facts.push(format!("last changed {} minutes ago", age.as_secs() / 60));
-    }
+    let mut facts = Vec::from_iter(found.content.lineages.keys().map(ToString::to_string));
+    facts.extend(
+        found
+            .content
+            .time
+            .map(|it| format!("as of {}", rfc3339(it))),
+    );
     format!("{} ({})", found.id, facts.join(", "))
 }
 

@@ -1,8 +1,7 @@
-//! Puts the volumes of a promoted replica in their places.
+//! Moves volumes between their places and the ordinary folders of a snapshot.
 //!
-//! An installation deletes no data: what is in the way gets another name. A container may be able
-//! to write to the folders above a place, so no symlink is followed on the way there. After a
-//! crash, call the same function again.
+//! Nothing here overwrites data. A container may be able to write to the folders above a place, so
+//! no symlink is followed on the way there. After a crash, call the same function again.
 
 use crate::mount_table::{self, MOUNTED};
 use crate::replica::layout;
@@ -20,6 +19,17 @@ use std::{fs, io, thread};
 /// Docker gives this mode to the folders that it creates for a bind mount.
 const PARENT_MODE: Mode = Mode::from_raw_mode(0o755);
 
+/// NFS, SMB in three versions, Ceph, 9P, and FUSE, behind which there may be anything.
+const REMOTE_FILE_SYSTEMS: [u32; 7] = [
+    0x6969,
+    0x517b,
+    0xff53_4d42,
+    0xfe53_4d42,
+    0x00c3_6400,
+    0x0102_1997,
+    0x6573_5546,
+];
+
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     #[error("{0} is a mount point, which a copy cannot replace (use a folder on that disk)")]
@@ -30,7 +40,9 @@ pub enum InstallError {
     NoFolder(PathBuf),
     #[error("the copy has {0} in place of a volume, which is neither a file nor a folder")]
     NoFile(PathBuf),
-    #[error("cannot put the data at {path}")]
+    #[error("{0} is not on a local disk, so other nodes may be using these files")]
+    NotLocal(PathBuf),
+    #[error("cannot move the data at {path}")]
     Disk {
         path: PathBuf,
         #[source]
@@ -38,16 +50,8 @@ pub enum InstallError {
     },
     #[error(transparent)]
     Replica(#[from] ReplicaError),
-    #[error("cannot copy the data to another disk")]
+    #[error("cannot copy the data")]
     OtherDisk(#[from] SendError),
-}
-
-/// Where a volume belongs.
-#[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
-    pub path: &'a Path,
-    /// Other data at `path` moves here. This must be on the same mount, and missing or empty.
-    pub aside: &'a Path,
 }
 
 /// The folder of a path, and the last name of the path in it.
@@ -71,19 +75,13 @@ pub fn is_occupied(path: &Path) -> Result<bool, InstallError> {
     }
 }
 
-/// Whether the volume has left the folder that [`Replica::promote`] has returned.
-pub fn is_installed(promoted: &Path, name: &str) -> Result<bool, InstallError> {
-    Ok(staged(promoted, name)?.is_none())
-}
-
-/// Moves a volume from the folder that [`Replica::promote`] has returned to its place.
-pub fn install(promoted: &Path, name: &str, place: Place<'_>) -> Result<(), InstallError> {
-    let parent = Parent::create(place.path)?;
+/// Moves a volume from the folder that [`Replica::promote`] has returned to its empty place.
+pub fn install(promoted: &Path, name: &str, place: &Path) -> Result<(), InstallError> {
+    let parent = Parent::create(place)?;
 
     if let Some(staged) = staged(promoted, name)? {
         let from = open_folder(CWD, promoted.as_os_str()).map_err(|it| disk(promoted, it))?;
-        if mount_of(from.as_fd(), promoted)? == mount_of(parent.folder.as_fd(), place.path)? {
-            parent.set_aside(place.aside)?;
+        if mount_of(from.as_fd(), promoted)? == mount_of(parent.folder.as_fd(), place)? {
             parent.take(CWD, staged.as_os_str())?;
         } else {
             install_from_other_disk(promoted, name, &staged, place)?;
@@ -91,25 +89,62 @@ pub fn install(promoted: &Path, name: &str, place: Place<'_>) -> Result<(), Inst
     }
 
     // An earlier attempt may have ended before its renames were on the disk.
-    rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))?;
+    rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place, it))?;
     sync_file_system(promoted)?;
-    remove_folder(&temporary_folder(promoted, name, place.path))
+    remove_folder(&temporary_folder(promoted, name, place))
 }
 
-/// Moves data that was set aside back to its place. It does nothing if `from` is gone.
-pub fn swap_in(from: &Path, place: Place<'_>) -> Result<(), InstallError> {
-    let parent = Parent::create(place.path)?;
+/// Fails unless [`archive`] may take the files from this place.
+pub fn check_can_archive(place: &Path) -> Result<(), InstallError> {
+    let Some(parent) = Parent::open(place, Missing::Stop)? else {
+        return Ok(());
+    };
 
-    if let Some(from) = Parent::open(from, Missing::Stop)?
-        && from.is_occupied()?
-    {
-        parent.set_aside(place.aside)?;
-        parent.take(from.folder.as_fd(), from.name)?;
+    let file_system = rustix::fs::fstatfs(&parent.folder).map_err(|it| parent.error(it))?;
+    if parent.is_occupied()? && REMOTE_FILE_SYSTEMS.contains(&(file_system.f_type as u32)) {
+        return Err(InstallError::NotLocal(place.to_owned()));
     }
-    rustix::fs::syncfs(&parent.folder).map_err(|it| disk(place.path, it))
+    Ok(())
 }
 
-/// Deletes a file or a folder that was set aside.
+/// The opposite of [`install`]: moves a volume into the snapshot in `folder`, on the same mount. If
+/// nothing is at the place, the snapshot gets an empty volume.
+pub fn archive(place: &Path, folder: &Path, name: &str) -> Result<(), InstallError> {
+    let promoted = folder.join(layout::PROMOTED);
+    create_volumes_folder(folder)?;
+
+    if fs::exists(place).map_err(|it| disk(place, it))? {
+        move_volume(place, &promoted, name)?;
+    } else {
+        fs::create_dir(promoted.join(name)).map_err(|it| disk(&promoted, it))?;
+    }
+    sync_file_system(folder)
+}
+
+/// Makes `folder` a snapshot of ordinary folders, even if these are all on other disks.
+pub fn create_volumes_folder(folder: &Path) -> Result<(), InstallError> {
+    let promoted = folder.join(layout::PROMOTED);
+    fs::create_dir_all(&promoted).map_err(|it| disk(&promoted, it))?;
+    sync_file_system(folder)
+}
+
+/// Makes a promoted replica in `folder` from copies of the volumes of a snapshot.
+pub fn copy_into(folder: &Path, volumes: Vec<Volume>) -> Result<PathBuf, InstallError> {
+    match Replica::open(folder) {
+        Ok(replica) => {
+            let copied = copy_locally(replica, volumes, folder);
+            if copied.is_err() {
+                remove_folder(folder)?;
+            }
+            copied?;
+        }
+        Err(ReplicaError::Promoted(_)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(Replica::promote(folder)?)
+}
+
+/// Deletes a file or a folder, unless another disk is mounted in it.
 pub fn delete(path: &Path) -> Result<(), InstallError> {
     let Some(parent) = Parent::open(path, Missing::Stop)? else {
         return Ok(());
@@ -134,17 +169,7 @@ pub fn promote_files(folder: &Path, volumes: &[Volume]) -> Result<(), InstallErr
     remove_folder(&checkout)?;
 
     for Volume { name, path } in volumes {
-        let from = Parent::open(path, Missing::Stop)?.ok_or_else(|| disk(path, Errno::NOENT))?;
-        let found = status(from.folder.as_fd(), from.name).map_err(|it| from.error(it))?;
-
-        let to = match FileType::from_raw_mode(found.stx_mode.into()) {
-            FileType::Directory => checkout.join(name),
-            FileType::RegularFile => checkout
-                .join(format!("{name}{FILE_SUFFIX}"))
-                .join(from.name),
-            _ => return Err(InstallError::NoFile(path.clone())),
-        };
-        Parent::create(&to)?.take(from.folder.as_fd(), from.name)?;
+        move_volume(path, &checkout, name)?;
     }
 
     sync_file_system(folder)?;
@@ -167,24 +192,37 @@ pub fn mount_point(path: &Path) -> Result<PathBuf, InstallError> {
     Ok(above.last().map_or(nearest, |(it, _)| it).to_owned())
 }
 
-/// Copies a volume of a checkout to a new path, so that no file is shared with the replica.
-pub(crate) fn copy_to(checkout: &Path, name: &str, path: &Path) -> Result<(), InstallError> {
-    let Some(staged) = staged(checkout, name)? else {
-        return Ok(());
-    };
+/// Copies a volume of a snapshot to a new path, so that they share no file.
+pub(crate) fn copy_to(volumes: &Path, name: &str, path: &Path) -> Result<(), InstallError> {
+    let staged = staged(volumes, name)?.ok_or_else(|| disk(&volumes.join(name), Errno::NOENT))?;
     Parent::create(path)?;
 
-    let aside = path.with_added_extension("old");
-    install_from_other_disk(
-        checkout,
+    let temporary = temporary_folder(volumes, name, path);
+    install(
+        &copy_into(
+            &temporary,
+            vec![Volume {
+                name: name.to_owned(),
+                path: staged,
+            }],
+        )?,
         name,
-        &staged,
-        Place {
-            path,
-            aside: &aside,
-        },
+        path,
     )?;
-    remove_folder(&temporary_folder(checkout, name, path))
+    remove_folder(&temporary)
+}
+
+/// Gives the folder or file at `path` the name of a volume among the `volumes` of a snapshot.
+fn move_volume(path: &Path, volumes: &Path, name: &str) -> Result<(), InstallError> {
+    let from = Parent::open(path, Missing::Stop)?.ok_or_else(|| disk(path, Errno::NOENT))?;
+    let found = status(from.folder.as_fd(), from.name).map_err(|it| from.error(it))?;
+
+    let to = match FileType::from_raw_mode(found.stx_mode.into()) {
+        FileType::Directory => volumes.join(name),
+        FileType::RegularFile => volumes.join(format!("{name}{FILE_SUFFIX}")).join(from.name),
+        _ => return Err(InstallError::NoFile(path.to_owned())),
+    };
+    Parent::create(&to)?.take(from.folder.as_fd(), from.name)
 }
 
 /// Returns the folder or the single file of the volume, unless it is installed.
@@ -217,51 +255,34 @@ fn install_from_other_disk(
     promoted: &Path,
     name: &str,
     staged: &Path,
-    place: Place<'_>,
+    place: &Path,
 ) -> Result<(), InstallError> {
-    let temporary = temporary_folder(promoted, name, place.path);
-
-    match Replica::open(&temporary) {
-        Ok(replica) => {
-            let copied = copy_locally(replica, name, staged, promoted);
-            if copied.is_err() {
-                remove_folder(&temporary)?;
-            }
-            copied?;
-        }
-        Err(ReplicaError::Promoted(_)) => {}
-        Err(error) => return Err(error.into()),
-    }
-    install(&Replica::promote(&temporary)?, name, place)?;
+    let volume = Volume {
+        name: name.to_owned(),
+        path: staged.to_owned(),
+    };
+    let copied = copy_into(&temporary_folder(promoted, name, place), vec![volume])?;
+    install(&copied, name, place)?;
 
     // Until here, the second replica shows that the volume is in its place already.
     let done = promoted.join(format!("{name}.installed"));
     fs::rename(staged, &done).map_err(|it| disk(&done, it))
 }
 
-fn copy_locally(
-    replica: Replica,
-    name: &str,
-    from: &Path,
-    scratch: &Path,
-) -> Result<(), InstallError> {
-    let (near, far) = UnixStream::pair().map_err(|it| disk(from, it))?;
+fn copy_locally(replica: Replica, volumes: Vec<Volume>, folder: &Path) -> Result<(), InstallError> {
+    let (near, far) = UnixStream::pair().map_err(|it| disk(folder, it))?;
     let options = Options {
-        volumes: vec![Volume {
-            name: name.to_owned(),
-            path: from.to_owned(),
-        }],
+        volumes,
         max_pause: Duration::ZERO,
-        scratch_folder: scratch.to_owned(),
-        inner_volumes: Vec::new(),
-        generation_files: Vec::new(),
+        scratch_folder: folder.to_owned(),
+        markers: crate::Markers::default(),
     };
 
     thread::scope(|scope| {
         let receiver = thread::Builder::new().spawn_scoped(scope, || replica.receive(far, |_| {}));
-        let receiver = receiver.map_err(|it| disk(from, it))?;
+        let receiver = receiver.map_err(|it| disk(folder, it))?;
 
-        let sent = Sender::connect(near, options).and_then(|mut it| it.sync_stopped(0, |_| {}));
+        let sent = Sender::connect(near, options).and_then(|mut it| it.copy_snapshot());
         let received = receiver
             .join()
             .unwrap_or_else(|it| std::panic::resume_unwind(it));
@@ -347,13 +368,6 @@ impl<'a> Parent<'a> {
             if mount_point.starts_with(self.path) {
                 return Err(InstallError::NestedMount(mount_point));
             }
-        }
-        Ok(())
-    }
-
-    fn set_aside(&self, aside: &Path) -> Result<(), InstallError> {
-        if self.is_occupied()? {
-            Parent::create(aside)?.take(self.folder.as_fd(), self.name)?;
         }
         Ok(())
     }

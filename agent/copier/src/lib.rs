@@ -7,25 +7,25 @@
 //! All IO blocks, so a copier needs a thread or a process of its own. The stream between the two
 //! sides must provide authentication, integrity and timeouts. Closing it cancels a copy.
 
-mod census;
 mod export;
 mod format;
 mod install;
+mod marker;
 pub mod mount_table;
 mod pause;
 mod replica;
 mod sender;
 mod xattrs;
 
-pub use census::{Census, FileTimes, Recount};
-pub use export::{ExportError, Exported, FoundReplica, export, list_replicas, write_names};
+pub use export::{ExportError, Exported, FoundReplica, export, list_replicas};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
-pub use format::entry::{Generation, Point};
+pub use format::entry::Point;
 pub use install::{
-    InstallError, Place, delete, install, is_installed, is_occupied, mount_point, promote_files,
-    staged, swap_in,
+    InstallError, archive, check_can_archive, copy_into, create_volumes_folder, delete, install,
+    is_occupied, mount_point, promote_files, staged,
 };
+pub use marker::{Examined, MarkedVolume};
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};
 pub use pause::{Pause, PauseError};
 pub use replica::Replica;
@@ -34,5 +34,6 @@ pub use replica::error::ReplicaError;
 pub use sender::error::SendError;
 pub use sender::folder_watch::FolderWatch;
 pub use sender::in_place::{InPlace, Survey, survey};
+pub use sender::markers::Markers;
 pub use sender::source::Volume;
 pub use sender::{Options, Outcome, Progress, Report, Sender};

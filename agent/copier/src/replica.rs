@@ -6,13 +6,14 @@
 //! [`checkout`] builds the folders from hard links.
 
 mod checkout;
+mod description;
 pub(crate) mod disk;
 pub(crate) mod error;
 mod inventory;
 pub(crate) mod layout;
-mod record;
+pub(crate) mod record;
 mod redo;
-mod split;
+mod sharing;
 mod staged;
 mod store;
 #[cfg(test)]
@@ -21,9 +22,10 @@ mod tree;
 
 use crate::format::FormatError;
 use crate::format::connection::{Connection, ConnectionError};
-use crate::format::entry::{Generation, Manifest, Point, Root};
+use crate::format::entry::{Manifest, Point, Root};
 use crate::format::messages::{Reply, Request};
 use checkout::Probe;
+use common::volume::lineage::Lineage;
 use disk::{Disk, DiskOperation};
 use error::ReplicaError;
 use std::error::Error;
@@ -62,12 +64,6 @@ impl Replica {
         folder.join(layout::POINT)
     }
 
-    /// Returns the size of all files of the point.
-    pub fn size_bytes(&self) -> u64 {
-        let roots = self.store.manifest.iter().flat_map(|it| &it.roots);
-        roots.map(|it| it.census.bytes).fold(0, u64::saturating_add)
-    }
-
     /// Receives points from a [`Sender`](crate::Sender) until that closes the stream. After each
     /// commit, the replica stays at its point for as long as `on_point` runs.
     pub fn receive(
@@ -79,7 +75,7 @@ impl Replica {
         let result = self.serve(&mut connection, &mut on_point);
 
         // This frees the space of an unfinished point, which matters most if the disk is full.
-        let recovered = Self::recover(self.store.disk).map(drop);
+        let recovered = Self::return_to_point(self.store.disk).map(drop);
 
         if let Err(error) = &result {
             // The connection may be what has failed, and the caller gets the error in any case.
@@ -122,7 +118,10 @@ impl Replica {
 
         if !disk.exists(layout::PROMOTED)? {
             let replica = Self::recover(disk)?;
+            // Live data shares no file with a snapshot.
+            sharing::unshare_all(&replica.store.disk)?;
             replica.checkout()?;
+            description::carry_over(&replica.store.disk)?;
             disk = replica.store.disk;
 
             disk.sync_file_system()?;
@@ -143,6 +142,14 @@ impl Replica {
         if disk.exists(layout::PROMOTED)? {
             return Err(ReplicaError::Promoted(disk.root().to_owned()));
         }
+        disk.remove(layout::NEXT_SNAPSHOT)?;
+        disk.remove(layout::NEXT_OBJECT)?;
+        Self::return_to_point(disk)
+    }
+
+    /// A connection can end while another thread keeps a snapshot, so this leaves the temporary
+    /// files of [`sharing`] alone.
+    fn return_to_point(disk: Disk) -> Result<Self, ReplicaError> {
         disk.remove(layout::CHECKOUT)?;
         disk.remove(layout::PROBE)?;
 
@@ -187,10 +194,11 @@ impl Replica {
                 Request::Truncate { object, blocks } => self.store.truncate(object, blocks)?,
                 Request::Commit {
                     time_ms,
-                    generation,
+                    size_bytes,
+                    lineages,
                     roots,
                 } => {
-                    let point = self.commit(time_ms, generation, roots)?;
+                    let point = self.commit(time_ms, size_bytes, lineages, roots)?;
                     connection.send(&Reply::Committed(point))?;
                     connection.flush()?;
 
@@ -205,7 +213,8 @@ impl Replica {
     fn commit(
         &mut self,
         time_ms: u64,
-        generation: Generation,
+        size_bytes: u64,
+        lineages: Vec<Lineage>,
         roots: Vec<Root>,
     ) -> Result<Point, ReplicaError> {
         let sizes = tree::walk(&self.store, &roots, |visit| match visit {
@@ -219,7 +228,8 @@ impl Replica {
         };
         let manifest = Manifest {
             point,
-            generation,
+            size_bytes,
+            lineages,
             roots,
         };
         self.store.commit(manifest, sizes)?;

@@ -12,20 +12,18 @@
 //! [reflinks](scan::reflinks), taking one counts as reading the file.
 
 mod back_off;
-mod deletion;
-mod erasure;
 pub(crate) mod error;
 pub(crate) mod folder_watch;
-mod generation;
 mod hashes;
 pub(crate) mod in_place;
 mod inventory;
+pub(crate) mod markers;
 mod mirror;
 mod scan;
 mod scratch;
 pub(crate) mod source;
 mod spool;
-mod stamp;
+pub(crate) mod stamp;
 
 use crate::format::block::Hasher;
 use crate::format::connection::{Connection, ConnectionError};
@@ -33,9 +31,10 @@ use crate::format::entry::{self, Manifest, Point, Root};
 use crate::format::messages::{Reply, Request};
 use crate::pause::{self, Pause, PauseError};
 use back_off::BackOff;
-use deletion::Deletion;
+use common::volume::lineage::Lineage;
 use error::SendError;
 use in_place::{InPlace, Staging};
+use markers::Markers;
 use mirror::Mirror;
 use scan::reflinks::Reflink;
 use scan::{DirtyFile, Pass, Scan, Summary};
@@ -49,8 +48,7 @@ use std::time::{Duration, Instant};
 
 /// This many rounds try to get by with a short pause, before one may use `max_pause`.
 const SHORT_ROUNDS: u32 = 4;
-/// The long round is repeated only if it has met a deletion.
-const ROUNDS_MAX: u32 = SHORT_ROUNDS + 3;
+const ROUNDS_MAX: u32 = SHORT_ROUNDS + 1;
 /// The first copy fills the kernel's cache, so only the second one shows how fast a pause reads.
 const FIRST_PREDICTED_ROUND: u32 = 3;
 /// A short pause reads for about this long.
@@ -60,25 +58,16 @@ const FIRST_BUDGET_BYTES: u64 = 32 << 20;
 /// For less than this, the time to open files would distort the measured speed.
 const MEASURED_BYTES_MIN: u64 = 4 << 20;
 const SCAN_WITHOUT_WRITERS_LIMIT: Duration = Duration::from_secs(3_600);
-/// A queue that shrinks for hours must still get new points.
-const DELETION_LIMIT: Duration = Duration::from_secs(300);
-
 /// The settings of a sender: which volumes it copies, and how long it may pause their writers.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The volumes of the group. They get one point in common.
     pub volumes: Vec<Volume>,
-    /// Folders inside the volumes whose loss counts by itself, such as that of a small database
-    /// beside many photos.
-    pub inner_volumes: Vec<Volume>,
     /// No pause is longer than this.
     pub max_pause: Duration,
     /// Hashes and changed blocks that do not fit into memory go to nameless files in this folder.
     pub scratch_folder: PathBuf,
-    /// A replica that outlives its connection needs these files, in which the sender counts its
-    /// commits: one on each disk with volumes, but outside of them. The paths have no symlinks.
-    /// Without them, the replica also follows a volume that is emptied.
-    pub generation_files: Vec<PathBuf>,
+    pub markers: Markers,
 }
 
 /// How far a round is with the files that it copies.
@@ -165,7 +154,7 @@ impl<S: Read + Write> Sender<S> {
 
         // This comes before the inventory, so that each further attempt costs little.
         if let Some(manifest) = &manifest {
-            erasure::check_not_older(manifest, &sources, &options.generation_files)?;
+            options.markers.check(manifest, &sources)?;
         }
 
         let mut mirror = Mirror::new(hasher, next_object, &options.scratch_folder);
@@ -212,6 +201,15 @@ impl<S: Read + Write> Sender<S> {
         self.with_report(|sender| sender.run_final_round(time_ms, &mut on_progress))
     }
 
+    /// Copies volumes that never change, and that have no markers.
+    pub(crate) fn copy_snapshot(&mut self) -> Result<Report, SendError> {
+        self.with_report(|sender| {
+            let copied = sender.scan(Pass::Snapshot, &mut |_| {})?;
+            sender.remove_deleted()?;
+            sender.commit(copied.roots, Vec::new(), 0)
+        })
+    }
+
     /// Call this before the sync if the other end is
     /// [`Replica::receive_staged`](crate::Replica::receive_staged). Each volume needs a rule.
     /// Returns for each volume how many bytes must be copied.
@@ -228,6 +226,10 @@ impl<S: Read + Write> Sender<S> {
 
     pub fn set_max_pause(&mut self, max_pause: Duration) {
         self.options.max_pause = max_pause;
+    }
+
+    pub fn set_epoch(&mut self, epoch: u64) {
+        self.options.markers.epoch = epoch;
     }
 
     fn with_report(
@@ -268,10 +270,11 @@ impl<S: Read + Write> Sender<S> {
         on_progress: &mut dyn FnMut(Progress),
     ) -> Result<Outcome, SendError> {
         // This also loads all inodes into the kernel's cache, which shortens the pause.
-        let mut checked = self.check_after_deletions()?;
+        let checked = self.scan(Pass::Check, &mut |_| {})?;
         if !checked.is_incomplete
             && let Some(point) = self.unchanged_point(&checked.roots)
         {
+            self.confirm_markers(&checked)?;
             return Ok(Outcome::Unchanged(point));
         }
 
@@ -332,22 +335,11 @@ impl<S: Read + Write> Sender<S> {
                 }
             };
 
-            // A deletion may have begun since the check. A few files must not prevent all points.
-            let is_deleting = match Deletion::between(&checked.roots, &paused.roots) {
-                None => false,
-                Some(Deletion::Small) => attempt < ROUNDS_MAX,
-                Some(Deletion::Large) => true,
-            };
-            if is_deleting && self.outlives_connection() {
-                self.mirror.discard_listed();
-                checked = self.check_after_deletions()?;
-                continue;
-            }
-            self.remove_deleted(&paused)?;
+            self.remove_deleted()?;
 
             if !paused.is_incomplete {
                 self.read_reflinks(paused.reflinks, round, on_progress)?;
-                return self.commit(paused.roots, time_ms);
+                return self.commit(paused.roots, paused.lineages, time_ms);
             }
 
             // Without writers no pause is recorded, and none is too long.
@@ -419,24 +411,6 @@ impl<S: Read + Write> Sender<S> {
         Outcome::TooBusy
     }
 
-    /// Checks the volumes, and waits while files keep disappearing. Otherwise a slow `rm -r` would
-    /// reach the replica in several points, none of which has lost enough to be noticed.
-    fn check_after_deletions(&mut self) -> Result<Summary, SendError> {
-        let deadline = Instant::now() + DELETION_LIMIT;
-        let mut before = self.protected().to_vec();
-
-        loop {
-            let checked = self.scan(Pass::Check, &mut |_| {})?;
-            let may_wait = self.outlives_connection() && Instant::now() < deadline;
-
-            match Deletion::between(&before, &checked.roots) {
-                Some(deletion) if may_wait => std::thread::sleep(deletion.quiet_period()),
-                Some(_) | None => return Ok(checked),
-            }
-            before = checked.roots;
-        }
-    }
-
     fn run_final_round(
         &mut self,
         time_ms: u64,
@@ -452,8 +426,14 @@ impl<S: Read + Write> Sender<S> {
             }
         }
 
-        self.remove_deleted(&copied)?;
-        self.commit(copied.roots, time_ms)
+        self.remove_deleted()?;
+
+        let sources = Source::open_all(&self.options.volumes)?;
+        let lineages = self
+            .options
+            .markers
+            .count(&sources, Some(&copied.fingerprints));
+        self.commit(copied.roots, lineages, time_ms)
     }
 
     fn copy(
@@ -496,8 +476,7 @@ impl<S: Read + Write> Sender<S> {
     /// Scans outside a pause, and sends each block at once.
     fn scan(&mut self, pass: Pass, on_read: &mut dyn FnMut(u64)) -> Result<Summary, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        let previous = self.protected().to_vec();
-        erasure::check_origins(&previous, &sources)?;
+        self.check_descent(&sources)?;
 
         let mut send_time = Duration::ZERO;
         let mut send = |it: &Request<'_>| {
@@ -506,11 +485,7 @@ impl<S: Read + Write> Sender<S> {
             send_time += started_at.elapsed();
             Ok(())
         };
-        let mut summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(
-            &sources,
-            &self.options.inner_volumes,
-            &previous,
-        )?;
+        let mut summary = Scan::new(pass, &mut self.mirror, &mut send, on_read).run(&sources)?;
         self.connection.flush()?;
 
         // A pause does not wait for the network, so that is no part of the speed.
@@ -527,8 +502,7 @@ impl<S: Read + Write> Sender<S> {
         budget_bytes: u64,
     ) -> Result<Paused, SendError> {
         let sources = Source::open_all(&self.options.volumes)?;
-        let previous = self.protected().to_vec();
-        erasure::check_origins(&previous, &sources)?;
+        self.check_descent(&sources)?;
 
         pause.prepare()?;
         let started_at = Instant::now();
@@ -547,18 +521,21 @@ impl<S: Read + Write> Sender<S> {
                 file_clock: stamp::file_clock(),
             };
             let mut keep = |it: &Request<'_>| self.spool.push(it);
-            scanned = Some(
-                Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(
-                    &sources,
-                    &self.options.inner_volumes,
-                    &previous,
-                ),
-            );
+            scanned = Some(Scan::new(pass, &mut self.mirror, &mut keep, &mut |_| {}).run(&sources));
         });
         if has_writers {
             self.pauses.push(started_at.elapsed());
         }
         let is_overdue = Instant::now() >= deadline;
+
+        // The pauses of several senders don't overlap, so their counts have the order of their
+        // scans.
+        if let (Ok(()), Some(Ok(summary))) = (&held, &mut scanned)
+            && !summary.is_incomplete
+        {
+            let stamps = (!has_writers).then_some(&summary.fingerprints[..]);
+            summary.lineages = self.options.markers.count(&sources, stamps);
+        }
         let held = held.and(pause.verify());
 
         // After such an error the mirror is wrong, and a failed pause must not hide that.
@@ -600,29 +577,32 @@ impl<S: Read + Write> Sender<S> {
     }
 
     /// This must follow a scan without writers, because other scans can miss a renamed file.
-    fn remove_deleted(&mut self, scanned: &Summary) -> Result<(), SendError> {
-        if self.outlives_connection()
-            && let Some(volume) = &scanned.emptied
-        {
-            return Err(SendError::Emptied(volume.clone()));
-        }
-
+    fn remove_deleted(&mut self) -> Result<(), SendError> {
         self.mirror
             .remove_unseen(&mut |it| Ok(self.connection.send(it)?))
     }
 
-    fn commit(&mut self, roots: Vec<Root>, time_ms: u64) -> Result<Outcome, SendError> {
-        if let Some(point) = self.unchanged_point(&roots) {
+    fn commit(
+        &mut self,
+        roots: Vec<Root>,
+        lineages: Vec<Lineage>,
+        time_ms: u64,
+    ) -> Result<Outcome, SendError> {
+        // The replica must get the count of the markers, or it would not seem to be the newest
+        // state.
+        let has_count = self
+            .manifest
+            .as_ref()
+            .is_some_and(|it| it.lineages == lineages);
+        if has_count && let Some(point) = self.unchanged_point(&roots) {
             return Ok(Outcome::Unchanged(point));
         }
 
-        let previous = self.manifest.as_ref().map(|it| it.generation);
-        let generation =
-            generation::advance(&self.options.generation_files, previous.unwrap_or_default());
-
+        let size_bytes = self.size_bytes;
         self.connection.send(&Request::Commit {
             time_ms,
-            generation,
+            size_bytes,
+            lineages: lineages.clone(),
             roots: roots.clone(),
         })?;
         self.connection.flush()?;
@@ -635,7 +615,8 @@ impl<S: Read + Write> Sender<S> {
         self.mirror.has_changes = false;
         self.manifest = Some(Manifest {
             point,
-            generation,
+            size_bytes,
+            lineages,
             roots,
         });
         Ok(Outcome::Committed(point))
@@ -647,14 +628,22 @@ impl<S: Read + Write> Sender<S> {
         (!self.mirror.has_changes && manifest.roots == roots).then_some(manifest.point)
     }
 
-    /// Whether the replica is used again later, and so must not follow a loss.
-    fn outlives_connection(&self) -> bool {
-        !self.options.generation_files.is_empty()
+    fn check_descent(&self, sources: &[Source<'_>]) -> Result<(), SendError> {
+        match &self.manifest {
+            Some(manifest) => self.options.markers.check(manifest, sources),
+            None => Ok(()),
+        }
     }
 
-    /// Returns the volumes that the next point must not erase.
-    fn protected(&self) -> &[Root] {
-        self.manifest.as_ref().map_or(&[], |it| &it.roots)
+    /// `checked` has found all files clean, and equal to the replica.
+    fn confirm_markers(&self, checked: &Summary) -> Result<(), SendError> {
+        if let Some(manifest) = &self.manifest {
+            let sources = Source::open_all(&self.options.volumes)?;
+            self.options
+                .markers
+                .confirm(manifest, &sources, &checked.fingerprints);
+        }
+        Ok(())
     }
 
     /// A replica that fails sends the reason and closes the stream, usually while the sender is

@@ -217,7 +217,6 @@ async fn with_images(
         | Request::ListWriters(_)
         | Request::Compose(_)
         | Request::Ping(_)
-        | Request::CheckPlace(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
         | Request::LoadHistory(_)

@@ -152,6 +152,7 @@ fn start_replications(wiring: &Wiring<'_>, docker: &Docker, peers: &Peers) -> Re
     scope.spawn_until_cancelled("stale mounts", OnFailure::Log, checks);
 
     let context = replication::Context {
+        inventory: replication::Inventory::at(&config.data_dir),
         docker: docker.clone(),
         peers: peers.clone(),
         data_dir: config.data_dir.clone(),

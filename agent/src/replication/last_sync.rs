@@ -5,23 +5,20 @@ use super::source::{SourceError, locate};
 use super::{Context, Orders};
 use crate::engine::ContainerEngine as _;
 use agent_core::container::ContainerId;
-use common::ReplicationId;
 use futures_util::future::join_all;
-use std::collections::BTreeSet;
 use std::fmt;
 use tokio::sync::watch;
 
 pub(crate) struct LastSync {
     pub(super) context: Context,
     pub(super) orders: watch::Receiver<Orders>,
-    pub(super) received: watch::Receiver<BTreeSet<ReplicationId>>,
     /// Each connection of a target has a receiver, and ends after the sync that this asks for.
     pub(super) is_due: watch::Sender<bool>,
 }
 
 impl LastSync {
     pub(crate) fn has_replications(&self) -> bool {
-        !self.orders.borrow().is_empty() || !self.received.borrow().is_empty()
+        !self.orders.borrow().is_empty() || self.context.inventory.has_orders()
     }
 
     pub(crate) async fn run(&self) {

@@ -5,6 +5,7 @@
 //! thaws the writers if the other is killed. This module passes the messages between that process,
 //! the engine and the target.
 
+mod containers;
 mod local;
 mod process;
 mod protocol;
@@ -13,8 +14,7 @@ pub(super) use local::{LocalCopy, copy_locally};
 pub(crate) use process::run_if_requested;
 pub(crate) use process::thaw_after_crash;
 
-use super::records::{COUNTER_EXTENSION, GENERATIONS};
-use super::{COPIES, Context, Orders, on_host_thread};
+use super::{Context, Orders, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::{RunningMount, Writer, look_into};
 use crate::transfer::REQUEST_BYTES_MAX;
@@ -22,18 +22,18 @@ use agent_core::replication::too_busy::TooBusy;
 use common::formats::units::display_bytes;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationWork};
 use common::volume::{VolumeInstance, VolumeKind, VolumeName};
-use common::{ReplicationId, Version};
+use common::{SnapshotId, Version};
+use copier::MarkedVolume;
 use proto::v1::volume_source_server::{VolumeSource, VolumeSourceServer};
 use proto::v1::{self, from_volume_source, to_volume_source};
 use protocol::{FromProcess, Setup, SourceVolume, ToProcess};
 use runtime::child_process;
 use runtime::supervisor::{OnFailure, Scope};
-use std::collections::BTreeSet;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{fs, io};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -44,6 +44,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The leader sends an order to both nodes at once, but one of them can get it later.
 const ORDER_WAIT: Duration = Duration::from_secs(10);
+/// An engine that hangs must not use up the time for a last sync.
+const ENGINE_WAIT: Duration = Duration::from_secs(5);
 const CONTENT_BYTES_MAX: usize = 64 << 10;
 const MESSAGES_MAX: usize = 4;
 
@@ -63,6 +65,8 @@ pub(super) enum SourceError {
         path.display()
     )]
     StaleMount { container: String, path: PathBuf },
+    #[error("the folder of a volume has just moved")]
+    Relocated,
     #[error("the container {0} still writes to the data (stop it)")]
     OtherWriter(String),
     #[error("on the home, {0}")]
@@ -103,7 +107,7 @@ pub(super) struct Service {
 struct Connection {
     context: Context,
     orders: watch::Receiver<Orders>,
-    id: ReplicationId,
+    id: SnapshotId,
     paths: Vec<PathBuf>,
     to_target: ToTarget,
     /// Both directions of the connection write to the process.
@@ -154,7 +158,7 @@ impl VolumeSource for Service {
             ));
         };
 
-        let order = wait_for_order(&self.orders, ReplicationId(id), |it| it.target == caller).await;
+        let order = wait_for_order(&self.orders, SnapshotId(id), |it| it.target == caller).await;
         let order = order.map_err(|error| Status::permission_denied(error.to_string()))?;
 
         let (to_target, messages) = mpsc::channel(MESSAGES_MAX);
@@ -174,7 +178,7 @@ impl VolumeSource for Service {
 
 async fn wait_for_order(
     orders: &watch::Receiver<Orders>,
-    id: ReplicationId,
+    id: SnapshotId,
     is_expected: impl Fn(&ReplicationOrder) -> bool,
 ) -> Result<ReplicationOrder, SourceError> {
     let mut orders = orders.clone();
@@ -235,18 +239,14 @@ impl Connection {
         to_target: &ToTarget,
         child: &mut Option<Child>,
     ) -> Result<(), SourceError> {
-        let mut volumes = Vec::new();
-        for volume in &order.volumes {
-            volumes.push(locate_data(&context, &volume.name, volume.instance).await?);
-        }
-        let mut inner_volumes = Vec::new();
-        for path in &order.inner_paths {
-            inner_volumes.push(locate(&context, path).await?);
-        }
-
-        let paths: Vec<PathBuf> = volumes.iter().map(|it| it.path.clone()).collect();
-        check_current(&context, &paths).await?;
-        let generation_files = generation_files(&context, order).await?;
+        let located = locate_marked(&context, order).await?;
+        let paths = Vec::from_iter(located.iter().map(|it| it.path.clone()));
+        let volume = |(ordered, path): (&ReplicatedVolume, &PathBuf)| SourceVolume {
+            name: ordered.name.clone(),
+            path: path.clone(),
+        };
+        let volumes = order.volumes.iter().zip(&paths).map(volume).collect();
+        check_present(&context, order, &paths).await?;
 
         let (control, content) = start_process(child)?;
         let (from_process, to_process) = control.into_split();
@@ -264,9 +264,9 @@ impl Connection {
         };
         let setup = Setup {
             volumes,
-            inner_volumes,
             scratch_folder: connection.context.data_dir.clone(),
-            generation_files,
+            markers: located.into_iter().map(|it| it.marker).collect(),
+            run: connection.context.inventory.run,
             run_dir: connection.context.run_dir.clone(),
         };
         connection.instruct(&ToProcess::Setup(setup)).await?;
@@ -325,6 +325,7 @@ impl Connection {
                     Err(
                         error @ (SourceError::StaleMount { .. }
                         | SourceError::NoDisk(_)
+                        | SourceError::Relocated
                         | SourceError::Missing(_)),
                     ) => {
                         return Err(error);
@@ -346,33 +347,52 @@ impl Connection {
         self.is_in_last_sync
             .store(*self.is_last_sync_due.borrow(), Ordering::Relaxed);
 
-        check_current(&self.context, &self.paths).await?;
-
         let order = wait_for_order(&self.orders, self.id, |_| true).await?;
-        for volume in order.volumes.iter().filter(|it| it.instance.is_some()) {
-            locate_data(&self.context, &volume.name, volume.instance).await?;
-        }
+        check_present(&self.context, &order, &self.paths).await?;
 
         let time_ms = request.wall_millis;
+        let epoch = order.epoch;
         if !request.is_final {
+            self.check_places_are_current(&order).await?;
             let max_pause = order.max_pause;
-            return Ok(ToProcess::Sync { time_ms, max_pause });
+            return Ok(ToProcess::Sync {
+                time_ms,
+                epoch,
+                max_pause,
+            });
         }
 
         let is_final = |it: &ReplicationOrder| {
-            it.work == ReplicationWork::Finish && it.version == Version(request.version)
+            it.work == ReplicationWork::LastSync && it.version == Version(request.version)
         };
         wait_for_order(&self.orders, self.id, is_final).await?;
 
-        match self
-            .writers()
-            .await?
-            .into_iter()
-            .find(|it| it.pid.is_some())
-        {
-            Some(writer) => Err(SourceError::OtherWriter(writer.name)),
+        match self.running_writer().await? {
+            Some(container) => Err(SourceError::OtherWriter(container)),
             None => Ok(ToProcess::SyncStopped { time_ms }),
         }
+    }
+
+    /// A named volume's folder can be replaced while a container still has the old one.
+    async fn check_places_are_current(&self, order: &ReplicationOrder) -> Result<(), SourceError> {
+        let located = ask_engine_for_places(&self.context, order).await?;
+        if !located.iter().map(|it| &it.path).eq(&self.paths) {
+            return Err(SourceError::Relocated);
+        }
+        check_current(&self.context, &self.paths).await
+    }
+
+    /// The engine knows the names of containers. Without it, the kernel says whether there is one.
+    async fn running_writer(&self) -> Result<Option<String>, SourceError> {
+        if let Ok(Ok(writers)) = tokio::time::timeout(ENGINE_WAIT, self.writers()).await {
+            return Ok(writers
+                .into_iter()
+                .find(|it| it.pid.is_some())
+                .map(|it| it.name));
+        }
+
+        let paths = self.paths.clone();
+        Ok(on_host_thread(move || containers::find_writer(&paths)).await??)
     }
 
     async fn follow_process(&self, from_process: OwnedReadHalf) -> Result<(), SourceError> {
@@ -402,8 +422,12 @@ impl Connection {
                 }),
                 FromProcess::ToCopy(_) => unreachable!("only a backup stages volumes"),
                 FromProcess::Failure(text) => Of::Failure(text),
-                FromProcess::Loss(loss) => Of::Loss((&loss).into()),
+                FromProcess::Diverged(text) => Of::Diverged(text),
             };
+
+            if matches!(message, Of::Synced(_)) {
+                self.context.inventory.refresh();
+            }
 
             let is_last =
                 !matches!(message, Of::Progress(_)) && self.is_in_last_sync.load(Ordering::Relaxed);
@@ -498,45 +522,74 @@ pub(super) async fn check_current(context: &Context, paths: &[PathBuf]) -> Resul
     }
 }
 
-/// Returns the files in which the commits of the replication are counted. Each shares the fate of
-/// some volumes, so an old image of the card does not matter for data on a USB disk.
-async fn generation_files(
+/// Fails unless all volumes of the group are there, also those inside another one. This needs no
+/// engine.
+async fn check_present(
     context: &Context,
     order: &ReplicationOrder,
-) -> Result<Vec<PathBuf>, SourceError> {
-    let data_root = Box::pin(context.docker.free_space()).await?.folder;
-    let data_dir = context.data_dir.clone();
-    let volumes = order.volumes.clone();
-    let file_name = format!("{}.{COUNTER_EXTENSION}", order.id);
-
-    let find = move || {
-        let mut files = BTreeSet::new();
-        for volume in &volumes {
-            let folder = generation_folder(volume, &data_root, &data_dir)?;
-            files.insert(folder.join(&file_name));
+    paths: &[PathBuf],
+) -> Result<(), SourceError> {
+    for (volume, path) in order.volumes.iter().zip(paths) {
+        if let Some(mount_point) = context.find_unmounted(path).await {
+            return Err(SourceError::NoDisk(mount_point));
         }
-        Ok(files.into_iter().collect())
-    };
-    on_host_thread(find).await?
+        if is_replaced(path, volume.instance).await {
+            return Err(SourceError::Missing(volume.name.clone()));
+        }
+    }
+
+    for inner in &order.inner_paths {
+        let path = PathBuf::from(inner.source());
+        if !on_host_thread(move || path.exists()).await? {
+            return Err(SourceError::Missing(inner.clone()));
+        }
+    }
+    Ok(())
 }
 
-/// The count of a bind mount is never in the engine's data root, which people move and delete.
-fn generation_folder(
-    volume: &ReplicatedVolume,
-    data_root: &Path,
-    data_dir: &Path,
-) -> Result<PathBuf, SourceError> {
-    let Some(path) = volume.path_on_node() else {
-        return Ok(fs::canonicalize(data_root)?.join(COPIES));
+/// Returns where the volumes and their markers are. Without an engine: where they last were.
+async fn locate_marked(
+    context: &Context,
+    order: &ReplicationOrder,
+) -> Result<Vec<MarkedVolume>, SourceError> {
+    let asking = ask_engine_for_places(context, order);
+    let recalled = order
+        .volumes
+        .iter()
+        .map(|it| context.inventory.recall(&it.name));
+    let Some(recalled) = recalled.collect() else {
+        return asking.await;
     };
 
-    let in_data_dir = fs::canonicalize(data_dir)?.join(GENERATIONS);
-    let mount = copier::mount_point(Path::new(path))?;
-    if mount == copier::mount_point(&in_data_dir)? {
-        Ok(in_data_dir)
-    } else {
-        Ok(mount.join(COPIES))
+    match tokio::time::timeout(ENGINE_WAIT, asking).await {
+        Err(_) | Ok(Err(SourceError::Engine(_))) => Ok(recalled),
+        Ok(answer) => answer,
     }
+}
+
+async fn ask_engine_for_places(
+    context: &Context,
+    order: &ReplicationOrder,
+) -> Result<Vec<MarkedVolume>, SourceError> {
+    let data_root = Box::pin(context.docker.free_space()).await?.folder;
+    let mut located = Vec::new();
+
+    for volume in order.volumes.iter().cloned() {
+        let path = locate(context, &volume.name).await?.path;
+        let inventory = context.inventory.clone();
+        let data_root = data_root.clone();
+
+        let mark = move || {
+            let files = inventory.locate_marker(&volume, path, &data_root)?;
+            // A read-only disk must not prevent the sync.
+            if let Err(error) = inventory.remember(&volume.name, &files) {
+                tracing::warn!(%error, volume = %volume.name, "cannot record where a volume is");
+            }
+            Ok::<_, SourceError>(files)
+        };
+        located.push(on_host_thread(mark).await??);
+    }
+    Ok(located)
 }
 
 /// Returns the sockets for the process's instructions and for its content.

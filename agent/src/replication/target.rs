@@ -3,23 +3,27 @@
 //! Every kind of work can be repeated, because an agent that restarts gets the same order again. A
 //! new order interrupts waiting and copying, but not an installation.
 
-mod download;
+mod fetch;
 mod link;
-mod set_aside;
+mod places;
 mod storage;
+
+pub(super) use places::has_begun_installing;
+pub(super) use storage::create_folder_of;
 
 use super::{Context, FREE_BYTES_MIN, Report, Reports, describe};
 use crate::engine::EngineError;
 use agent_core::replication::too_busy::TooBusy;
-use agent_core::replication::{self, Step};
+use agent_core::replication::{self};
 use common::formats::units::display_bytes;
 use common::time::backoff::doubled;
 use common::volume::VolumeName;
 use common::volume::home_report::DiskFailure;
 use common::volume::replication::{
-    CopyProgress, Installation, Loss, PointTime, ReplicationFailure, ReplicationOrder,
-    ReplicationWork,
+    CopyProgress, ReplicationFailure, ReplicationOrder, ReplicationWork, SyncTime,
 };
+use common::volume::replication::{FailureKind, RestoreSource};
+use copier::Replica;
 use copier::{InstallError, ReplicaError};
 use futures_util::future::OptionFuture;
 use link::{Event, Link};
@@ -28,7 +32,8 @@ use runtime::supervisor::Scope;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{Content, Storage};
+use storage::Storage;
+use tokio::sync::OwnedMutexGuard;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
@@ -44,11 +49,6 @@ enum TargetError {
         .0.display()
     )]
     Occupied(PathBuf),
-    #[error(
-        "the new node no longer has {} (mount its disk, or create it empty if it is gone for good)",
-        .0.display()
-    )]
-    Unmounted(PathBuf),
     #[error("the new node has no disk at {} (mount its disk)", .0.display())]
     NoDisk(PathBuf),
     #[error("{} is {} on the new node (check its disk)", .0.display(), .1)]
@@ -64,19 +64,17 @@ enum TargetError {
         needed_bytes: u64,
         free_bytes: u64,
     },
-    #[error("the container {container} uses {} on the new node (stop it)", volume.describe())]
-    InUse {
-        volume: VolumeName,
-        container: String,
-    },
+    #[error("the container {0} uses the files of the volume (remove it)")]
+    InUse(String),
     #[error("{}", .0.describe_for_standby())]
     TooBusy(TooBusy),
     /// The source has sent this text.
     #[error("{0}")]
     Source(String),
-    #[error("the home has lost data that the copy has")]
-    Loss(Loss),
-    #[error("the node no longer has {} (mount its disk, or use another copy)", .0.describe())]
+    /// The source has sent this text too.
+    #[error("{0}")]
+    Diverged(String),
+    #[error("the snapshot lacks {} (mount its disk, or use another snapshot)", .0.describe())]
     Missing(VolumeName),
     #[error("the copy is {0} (check the disk of its node)")]
     FailedDisk(DiskFailure),
@@ -119,7 +117,7 @@ pub(super) struct Target {
 
 #[derive(Clone, Copy)]
 struct PendingSync {
-    point: PointTime,
+    time: SyncTime,
     since_boot: Duration,
 }
 
@@ -156,15 +154,12 @@ impl Target {
 
             match Box::pin(self.work(&order)).await {
                 Ok(()) => {
+                    self.report.report.is_done = true;
                     self.report.report.failure = None;
                     self.publish();
                     drop(self.orders.changed().await);
                 }
                 Err(TargetError::Interrupted) => {}
-                Err(TargetError::Loss(loss)) => {
-                    tracing::warn!(copy = %id, ?loss, "the home has lost data that the copy has");
-                    self.report.report.loss = Some(loss);
-                }
                 Err(error) => {
                     let attempts = self.record_failure(&order, &error);
                     drop(
@@ -180,66 +175,96 @@ impl Target {
     }
 
     async fn work(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
-        // Without its disk, such a copy would seem to be gone, or to be deleted already.
-        if order.is_set_aside {
-            self.check_mounted(order).await?;
+        // After a move, a standby follows another primary.
+        if self
+            .link
+            .as_ref()
+            .is_some_and(|it| it.source != order.source)
+        {
+            self.close_link().await;
         }
 
-        if order.work == ReplicationWork::Sync && self.link.is_none() {
-            self.storage.accept_new_disk(order).await?;
-        }
-
-        let on_disk = self.storage.on_disk(order).await?;
-
-        for step in replication::steps(order, &self.report.report, on_disk) {
-            match step {
-                Step::Inspect => self.inspect(order).await?,
-                Step::Rescue(rescue) => {
-                    self.forget_point().await;
-                    self.report.report.rescued = Some(self.storage.rescue(order, rescue).await?);
-                }
-                Step::KeepInSync => self.keep_in_sync(order).await?,
-                Step::SyncStopped => drop(self.sync(order).await?),
-                Step::Download => self.download(order).await?,
-                Step::Install => self.report.report.result = Some(self.install(order).await?),
-                Step::ReportInstalled => {
-                    self.report.report.result = Some(self.storage.installed_so_far(order).await?);
-                }
-                Step::Confirm => self.report.report.result = Some(Installation::default()),
-                Step::Delete => {
-                    self.forget_point().await;
-                    self.report.report.result = Some(self.storage.remove(order).await?);
-                }
+        match order.work {
+            ReplicationWork::Sync | ReplicationWork::CatchUp => {
+                self.resume(order).await?;
+                self.keep_in_sync(order).await
+            }
+            ReplicationWork::Pause => self.resume(order).await,
+            ReplicationWork::LastSync => {
+                self.resume(order).await?;
+                self.sync(order).await.map(drop)
+            }
+            ReplicationWork::Fetch => self.fetch(order).await,
+            ReplicationWork::Install => self.install(order).await,
+            ReplicationWork::Archive => {
+                let _only_one = self.take_turn(order).await?;
+                self.storage.archive(order).await?;
+                self.inspect(order).await
+            }
+            ReplicationWork::Keep => {
+                // Without its disk, the snapshot would seem to be gone.
+                self.close_link().await;
+                self.check_mounted(order).await?;
+                self.inspect(order).await
+            }
+            ReplicationWork::Remove => {
+                let _only_one = self.take_turn(order).await?;
+                self.storage.remove(order).await?;
+                self.forget_snapshot().await;
+                Ok(())
             }
         }
-        Ok(())
     }
 
-    /// Reports what an earlier order, or an earlier run of the agent, has left on the disk.
-    async fn inspect(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
-        if self.link.is_none() && self.report.report.point.is_none() {
-            let content = self.storage.content(order).await?;
-
-            let report = &mut self.report.report;
-            report.is_empty = content == Content::Nothing;
-            if let Content::Data { time, size_bytes } = content {
-                report.point = Some(PointTime {
-                    wall: time,
-                    age: None,
-                });
-                report.size_bytes = Some(size_bytes);
-            }
+    /// Reports what an earlier order, or an earlier run of the agent, has left.
+    async fn resume(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        if self.link.is_none() {
+            self.storage.accept_new_disk(order).await?;
+            self.inspect(order).await?;
         }
         self.publish();
 
-        // A sync that is under way would otherwise block the source.
-        self.finish_pending_sync().await.map(drop)
+        // A sync that is under way would block the source. Its failure concerns the earlier order.
+        match self.finish_pending_sync().await {
+            Err(TargetError::Interrupted) => Err(TargetError::Interrupted),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
-    async fn forget_point(&mut self) {
+    /// Reads from the disk what the snapshot has.
+    async fn inspect(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        let content = self.storage.content(order).await?;
+        let stored_time = content.as_ref().and_then(|it| it.time);
+
+        let report = &mut self.report.report;
+        if report.synced.is_none() || content.is_none() {
+            report.synced = stored_time.map(|wall| SyncTime { wall, age: None });
+            self.report.synced_since_boot = None;
+        }
+        report.content = content;
+        Ok(())
+    }
+
+    async fn forget_snapshot(&mut self) {
         self.close_link().await;
-        self.report.report.point = None;
-        self.report.point_since_boot = None;
+        self.report.report.content = None;
+        self.report.report.synced = None;
+        self.report.synced_since_boot = None;
+    }
+
+    /// Waits until no other order moves files. This one may have been withdrawn by then.
+    async fn take_turn(
+        &mut self,
+        order: &ReplicationOrder,
+    ) -> Result<OwnedMutexGuard<()>, TargetError> {
+        self.close_link().await;
+        let turn = Arc::clone(&self.installing).lock_owned().await;
+        if self.orders.has_changed().unwrap_or(true) {
+            return Err(TargetError::Interrupted);
+        }
+
+        self.check_mounted(order).await?;
+        Ok(turn)
     }
 
     /// Ends only with an error or a new order.
@@ -248,7 +273,11 @@ impl Target {
             let started_at = Instant::now();
             let synced = self.sync_past_starts(order).await?;
 
-            self.report.report.has_caught_up = true;
+            if synced.is_consistent {
+                self.after_sync(order).await?;
+            }
+
+            self.report.report.is_done = true;
             if synced.is_consistent {
                 self.report.report.failure = None;
                 self.publish();
@@ -265,6 +294,28 @@ impl Target {
             let rest = order.every.saturating_sub(took).max(took.min(order.every));
             self.sleep(rest).await?;
         }
+    }
+
+    /// The replica is at a commit now, and receives nothing until the next sync.
+    async fn after_sync(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        if order.work == ReplicationWork::CatchUp {
+            return self.storage.unshare().await;
+        }
+
+        self.report.report.snapshot_failure = None;
+        let time = self
+            .report
+            .report
+            .synced
+            .map(|it| it.wall)
+            .unwrap_or_default();
+        for id in &order.snapshots {
+            if let Err(error) = self.storage.keep_as(*id, time).await {
+                let text = format!("it keeps no further snapshot, because {}", describe(&error));
+                self.report.report.snapshot_failure = Some(text);
+            }
+        }
+        Ok(())
     }
 
     /// Repeats a sync whose pause was disturbed, as by a starting container. That is usual after a
@@ -299,7 +350,7 @@ impl Target {
         let link = match &self.link {
             Some(link) => link,
             None => {
-                let replica = self.storage.open(order).await?;
+                let replica = self.open_replica(order).await?;
                 let opened = Link::open(&self.scope, &self.context, order, replica).await?;
                 self.link.insert(opened)
             }
@@ -308,17 +359,29 @@ impl Target {
         // The point contains at least what was written before this moment.
         let wall = runtime::clock::wall();
         self.pending = Some(PendingSync {
-            point: PointTime { wall, age: None },
+            time: SyncTime { wall, age: None },
             since_boot: runtime::clock::since_boot(),
         });
         link.request(v1::SyncRequest {
             version: order.version.0,
-            is_final: order.work == ReplicationWork::Finish,
+            is_final: order.work == ReplicationWork::LastSync,
             wall_millis: wall.0,
         })
         .await;
 
         self.finish_pending_sync().await
+    }
+
+    /// A replica that turns out to be damaged must not be offered for a failover.
+    async fn open_replica(&mut self, order: &ReplicationOrder) -> Result<Replica, TargetError> {
+        let opened = self.storage.open(order).await;
+        if matches!(
+            opened,
+            Err(TargetError::Replica(ReplicaError::Damaged { .. }))
+        ) {
+            self.forget_snapshot().await;
+        }
+        opened
     }
 
     /// Fails if data that belongs on a disk would land on the card.
@@ -333,7 +396,7 @@ impl Target {
 
     /// A sync without changes does not touch the copy, and would renew the age of one that is gone.
     async fn verify(&mut self) -> Result<(), TargetError> {
-        if self.report.report.point.is_none() {
+        if self.report.report.content.is_none() {
             return Ok(());
         }
         let Some(failure) = self.storage.check_point().await else {
@@ -341,7 +404,7 @@ impl Target {
         };
 
         if failure != DiskFailure::ReadOnly {
-            self.forget_point().await;
+            self.forget_snapshot().await;
         }
         Err(TargetError::FailedDisk(failure))
     }
@@ -362,7 +425,7 @@ impl Target {
                     }
                 }
                 Event::Synced(synced) => {
-                    self.on_synced(pending, synced);
+                    self.on_synced(pending, synced).await?;
                     return Ok(synced);
                 }
                 Event::SyncNow => self.is_sync_due = true,
@@ -382,62 +445,72 @@ impl Target {
 
         // Only the first copy needs room for all that it reads.
         let mut needed_bytes = FREE_BYTES_MIN;
-        if self.report.report.point.is_none() && progress.round == 1 {
+        if self.report.report.content.is_none() && progress.round == 1 {
             needed_bytes += progress.total_bytes.saturating_sub(progress.read_bytes);
         }
         self.storage.check_space(needed_bytes).await
     }
 
-    fn on_synced(&mut self, pending: PendingSync, synced: v1::Synced) {
+    async fn on_synced(
+        &mut self,
+        pending: PendingSync,
+        synced: v1::Synced,
+    ) -> Result<(), TargetError> {
         self.pending = None;
         let report = &mut self.report.report;
         report.progress = None;
-        report.size_bytes = Some(synced.size_bytes);
         report.file_count = synced.file_count;
         report.pause = Duration::from_millis(synced.pause_millis);
 
         if synced.is_consistent {
-            report.is_empty = false;
-            report.point = Some(pending.point);
-            self.report.point_since_boot = Some(pending.since_boot);
+            report.content = self.storage.describe().await?;
+            report.synced = Some(pending.time);
+            self.report.synced_since_boot = Some(pending.since_boot);
         }
+        Ok(())
     }
 
-    /// Does nothing unless the order is for a restore.
-    async fn download(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+    /// Does nothing unless the order is for a restore that has yet to get its data.
+    async fn fetch(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
         let Some(restore) = &order.restore else {
             return Ok(());
         };
-
         self.check_mounted(order).await?;
+        if self.storage.describe().await?.is_some_and(|it| it.is_plain) {
+            return Ok(());
+        }
 
-        let downloading = download::download(&self.context, &self.storage, order, restore);
-        tokio::select! {
-            downloaded = Box::pin(downloading) => downloaded,
-            _ = self.orders.changed() => Err(TargetError::Interrupted),
+        match &restore.source {
+            RestoreSource::Snapshot(id) => fetch::copy(&self.storage, order, restore, *id).await,
+            RestoreSource::Backup(id) => {
+                let downloading = fetch::download(&self.context, &self.storage, order, restore, id);
+                tokio::select! {
+                    downloaded = Box::pin(downloading) => downloaded,
+                    _ = self.orders.changed() => Err(TargetError::Interrupted),
+                }
+            }
         }
     }
 
-    async fn install(&mut self, order: &ReplicationOrder) -> Result<Installation, TargetError> {
-        self.close_link().await;
-
-        let installing = Arc::clone(&self.installing);
-        let _only_installation = installing.lock().await;
-        if self.orders.has_changed().unwrap_or(true) {
-            return Err(TargetError::Interrupted);
+    async fn install(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
+        if self.storage.needs_nothing(order).await? {
+            return Ok(());
         }
+        self.fetch(order).await?;
 
-        self.check_mounted(order).await?;
+        let _only_one = self.take_turn(order).await?;
+        self.inspect(order).await?;
 
         // A restore is for folders that are gone, and an installation that has begun must end.
-        let is_from_other_node =
-            order.restore.is_none() && !order.is_set_aside && order.source != order.target;
-        if is_from_other_node && !self.storage.is_promoted().await? {
+        if self
+            .report
+            .report
+            .content
+            .as_ref()
+            .is_some_and(|it| !it.is_plain)
+        {
             self.storage.check_places(order).await?;
         }
-
-        // From here on, the copy is no standby any more.
-        self.forget_point().await;
         self.storage.install(order).await
     }
 
@@ -462,14 +535,11 @@ impl Target {
             attempts = 1;
         }
 
-        let awaits_disk = order.is_set_aside && matches!(error, TargetError::NoDisk(_));
-
         self.report.report.progress = None;
         self.report.report.failure = Some(ReplicationFailure {
+            kind: error.kind(),
             text,
             attempts,
-            is_target_unsuitable: error.is_target_unsuitable() && !awaits_disk,
-            is_repository_damaged: matches!(error, TargetError::Restic(it) if it.is_damage()),
         });
         self.publish();
         attempts
@@ -499,26 +569,37 @@ impl Target {
 }
 
 impl TargetError {
-    fn is_target_unsuitable(&self) -> bool {
-        matches!(
-            self,
+    fn kind(&self) -> FailureKind {
+        match self {
+            TargetError::Diverged(_) => FailureKind::Diverged,
+            TargetError::Restic(error) if error.is_damage() => FailureKind::DamagedRepository,
+            TargetError::NoSpace { .. }
+            | TargetError::Replica(ReplicaError::DiskFull(_))
+            | TargetError::Install(InstallError::Replica(ReplicaError::DiskFull(_))) => {
+                FailureKind::NoSpace
+            }
             TargetError::Occupied(_)
-                | TargetError::Missing(_)
-                | TargetError::Unmounted(_)
-                | TargetError::NoDisk(_)
-                | TargetError::FailedPlace(..)
-                | TargetError::FailedDisk(_)
-                | TargetError::NoSpace { .. }
-                | TargetError::Replica(
-                    ReplicaError::DiskFull(_)
-                        | ReplicaError::NoPoint(_)
-                        | ReplicaError::Unsupported { .. }
-                )
-                | TargetError::Install(
-                    InstallError::MountPoint(_)
-                        | InstallError::NestedMount(_)
-                        | InstallError::NoFolder(_)
-                )
-        )
+            | TargetError::Missing(_)
+            | TargetError::NoDisk(_)
+            | TargetError::FailedPlace(..)
+            | TargetError::FailedDisk(_)
+            | TargetError::Replica(ReplicaError::NoPoint(_) | ReplicaError::Unsupported { .. })
+            | TargetError::Install(
+                InstallError::MountPoint(_)
+                | InstallError::NestedMount(_)
+                | InstallError::NoFolder(_)
+                | InstallError::NotLocal(_),
+            ) => FailureKind::UnsuitableTarget,
+            TargetError::InUse(_)
+            | TargetError::TooBusy(_)
+            | TargetError::Source(_)
+            | TargetError::Unreachable(_)
+            | TargetError::Replica(_)
+            | TargetError::Install(_)
+            | TargetError::Engine(_)
+            | TargetError::Restic(_)
+            | TargetError::Disk { .. }
+            | TargetError::Interrupted => FailureKind::Temporary,
+        }
     }
 }

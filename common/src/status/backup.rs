@@ -18,14 +18,14 @@ pub struct BackupStatus {
     pub activity: Option<String>,
     pub failures: Vec<String>,
     /// The oldest comes first.
-    pub snapshots: Vec<SnapshotView>,
+    pub snapshots: Vec<BackupView>,
     /// The volumes that skep cannot save.
     pub not_saved: Vec<VolumeName>,
 }
 
 /// A snapshot of the backups, as shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotView {
+pub struct BackupView {
     pub id: BackupId,
     pub time: WallTime,
     /// A snapshot without volumes has the cluster state.

@@ -100,11 +100,9 @@ string_enum! {
         FailoverPossible = "volume-failover",
         /// The home of a volume was removed or lacks it, and no standby could take over.
         DataMissing = "volume-missing",
-        /// The home has lost data, which a kept copy still has.
-        DataLost = "volume-data-lost",
         /// A standby has taken over by itself, and no user has accepted what that has lost.
         WritesLost = "volume-writes-lost",
-        /// A kept copy may be newer than the data in use, and only a user can tell.
+        /// The live data lacks changes that a standby or a snapshot has, and a user must choose.
         OldData = "volume-old-data",
         /// A container outside the cluster writes to the data of a running task.
         SecondWriter = "volume-second-writer",
@@ -297,7 +295,6 @@ impl ProblemKind {
             | Kind::FailoverDelayed
             | Kind::FailoverPossible
             | Kind::DataMissing
-            | Kind::DataLost
             | Kind::WritesLost
             | Kind::OldData
             | Kind::SecondWriter

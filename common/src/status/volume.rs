@@ -1,9 +1,8 @@
 //! Volumes and their copies, as shown to users. `manager_core::status` determines them.
 
 use crate::volume::VolumeName;
-use crate::volume::kept::KeptReason;
-use crate::volume::replication::PointTime;
-use crate::{NodeId, ReplicationId, Stamp, WallTime};
+use crate::volume::replication::SyncTime;
+use crate::{NodeId, SnapshotId, Stamp, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -30,10 +29,10 @@ pub struct VolumeView {
     pub copies: Vec<CopyView>,
     /// Why the last move, failover or restore was aborted. It is empty if it was not.
     pub move_failure: String,
-    pub last_backup: Option<PointTime>,
+    pub last_backup: Option<SyncTime>,
     /// The size of the whole group. Only a copy or a backup measures it.
     pub size_bytes: Option<u64>,
-    pub kept_copies: Vec<KeptCopyView>,
+    pub snapshots: Vec<SnapshotView>,
     pub action: Option<VolumeAction>,
     /// Whether it has no standby, a node could keep one, and no Compose file decides that.
     pub can_add_standby: bool,
@@ -71,11 +70,10 @@ pub enum NodePresence {
     Removed,
 }
 
-/// Whether a node has the data in use of a volume, a kept copy, or other data under its name.
+/// Whether a node has the live data of a volume, or other data under its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HolderRole {
     Home,
-    KeptCopy,
     /// The node has data of its own under the same name.
     Other,
 }
@@ -102,7 +100,7 @@ pub struct CopyView {
     /// has no point.
     pub is_reported: bool,
     /// The copy has all that was written before this time. An incomplete copy has no point.
-    pub point: Option<PointTime>,
+    pub point: Option<SyncTime>,
     /// The size of the whole group.
     pub size_bytes: Option<u64>,
     /// The longest time for which the last sync has frozen the writers.
@@ -130,23 +128,39 @@ pub enum CopyHealth {
     Failing,
 }
 
-/// Data that is neither in use nor a standby.
+/// A snapshot on a node. A standby is listed too, with the latest one that it has received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeptCopyView {
-    pub id: ReplicationId,
+pub struct SnapshotView {
+    pub id: SnapshotId,
     pub volumes: BTreeSet<VolumeName>,
     pub node_name: String,
     pub presence: NodePresence,
-    /// The copy has no write from after this time. It is `None` if its age is unknown.
     pub time: Option<WallTime>,
     pub size_bytes: Option<u64>,
-    pub reason: KeptReason,
-    /// It is `None` if the copy stays until a user removes it.
-    pub expires_in: Option<Duration>,
-    /// Whether the managers would put it in the place of the data in use now.
-    pub can_use: bool,
+    /// Where it came from, such as `daily` or `standby`.
+    pub kind: String,
+    pub status: SnapshotStatus,
+    /// Why its node cannot make or read it. It is empty if the node can.
+    pub failure: String,
+    /// Whether the managers would restore it now.
+    pub can_restore: bool,
     /// Whether the managers would remove it now.
     pub can_remove: bool,
+}
+
+string_enum! {
+    /// How a snapshot relates to the live data, or why it cannot be used.
+    pub enum SnapshotStatus {
+        /// The live data descends from it, so newer snapshots may replace it.
+        Ancestor = "ancestor",
+        /// It has changes that the live data lacks.
+        Diverged = "diverged",
+        Unknown = "unknown",
+        /// Its node has yet to make it.
+        Pending = "pending",
+        /// Its node no longer has it.
+        Missing = "missing",
+    }
 }
 
 impl VolumeView {
@@ -158,6 +172,11 @@ impl VolumeView {
     pub fn is_home_down(&self) -> bool {
         self.home().is_some_and(|it| !it.presence.is_up())
     }
+}
+
+impl SnapshotView {
+    /// The kind of a standby's latest snapshot.
+    pub const OF_STANDBY: &str = "standby";
 }
 
 impl HolderView {

@@ -17,7 +17,7 @@ pub use facts::{Facts, NewKeys, Question};
 pub use images::newer_images;
 
 use crate::requests::replications::{self, Proposal};
-use crate::requests::{self, RequestError, configs, kept_copies, networks, risks, schedule};
+use crate::requests::{self, RequestError, configs, networks, risks, schedule, snapshots};
 use crate::state::State;
 use crate::state::alerts::AlertChange;
 use crate::state::change::Change;
@@ -131,8 +131,8 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
         } => stacks::plan(context, stack, images_to_build, ids)?,
         Command::DeployStack { stack } => stacks::deploy(context, stack, ids)?,
         Command::RollBackStack { stack, to } => stacks::roll_back(context, stack, *to, ids)?,
-        Command::RollBackStackWithData { stack, point } => {
-            stacks::roll_back_with_data(context, stack, *point, ids)?
+        Command::RollBackStackWithData { stack, to } => {
+            stacks::roll_back_with_data(context, stack, *to, ids)?
         }
         Command::CancelDeployment { stack } => stacks::cancel(context, stack)?,
         Command::SkipRestorePoint { stack } => {
@@ -196,21 +196,16 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
         Command::FailOverVolume { volume, node } => {
             volumes::fail_over(context, volume, node.as_deref())?
         }
-        Command::AcceptLostWrites { volume } => {
-            replications::accept_lost_writes(state, volume)?.into()
-        }
+        Command::AcceptLostWrites { volume } => view
+            .with_draft(|it| replications::accept_loss(it, volume))?
+            .into(),
         Command::SetStandbyPolicy { volume, update } => match volume {
             Some(volume) => replications::set_policy(state, volume, *update)?.into(),
             None => replications::set_default_policy(state, *update)?.into(),
         },
-        Command::UseKeptCopy { id } => {
-            volumes::check_disks_of_copy(context, id)?;
-            view.with_draft(|it| kept_copies::put_to_use(it, id))?
-                .into()
-        }
-        Command::RemoveKeptCopy { id } => view.with_draft(|it| kept_copies::remove(it, id))?.into(),
+        Command::RemoveSnapshot { id } => view.with_draft(|it| snapshots::remove(it, id))?.into(),
         Command::RestoreVolume { restore } => volumes::restore(context, restore, ids)?,
-        Command::RemoveVolumes { removal } => volumes::remove(state, removal)?,
+        Command::RemoveVolumes { removal } => volumes::remove(context, removal)?,
 
         // Networks and domains.
         Command::CreateNetwork { spec } => {

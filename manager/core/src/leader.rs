@@ -45,9 +45,9 @@ use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::NamedVolumes;
 use common::volume::PathState;
 use common::volume::home_report::HomeReport;
-use common::volume::replication::ReplicationReport;
+use common::volume::replication::ReplicationReports;
 use common::volume::writers::RunningWriter;
-use common::{IdGen, Name, NodeId, ReplicationId, Stamp, TaskId, Timestamp, Version};
+use common::{IdGen, Name, NodeId, Stamp, TaskId, Timestamp, Version};
 use network_faults::{ELECTION_MAX, NetworkObservations};
 use pending_reports::PendingReports;
 use proposal::ProposalState;
@@ -143,7 +143,7 @@ pub enum Input {
     /// The reports on all replications whose target the node is.
     Replications {
         session: SessionId,
-        reports: BTreeMap<ReplicationId, ReplicationReport>,
+        reports: ReplicationReports,
     },
     Home {
         session: SessionId,
@@ -542,8 +542,6 @@ impl Leader {
             None => self.reported.forget_node(id),
         }
 
-        self.reported
-            .set_missed_milestones(&state, id, hello.milestone);
         match hello.volumes {
             Some(volumes) => self.volumes_reported(id, volumes),
             // The node may have another card now.

@@ -263,7 +263,7 @@ impl Planner {
         let tasks: usize = services.iter().map(|it| state.task_count_of(*it)).sum();
 
         // All nodes are candidates for each service and each standby.
-        let searches = 1 + services.len() + state.replications().count();
+        let searches = 1 + services.len() + state.standbys().count() + state.snapshots().count();
         let volumes = state.volumes().count() * (1 + self.volumes_due.len());
 
         tasks + searches * state.node_count() + volumes + state.services().count()
@@ -317,7 +317,6 @@ impl Planner {
         rolling_update::fail_updates_without_image(&mut draft, &waiting);
 
         self.replicator.plan(&mut draft);
-        volumes::search_after_recovery(&mut draft);
 
         // Only services that this plan has reconciled may be rebalanced.
         if !unfinished {

@@ -19,9 +19,7 @@ mod floating_addresses;
 pub mod git;
 pub mod homes;
 mod image_volumes;
-pub mod kept_copies;
 pub mod lookup;
-mod lost_writes;
 mod milestones;
 pub mod networks;
 pub mod obstacles;
@@ -35,11 +33,14 @@ pub mod restore_points;
 pub mod schedule;
 mod shared_map;
 pub(crate) mod sidecars;
+pub mod snapshots;
 pub mod stack_history;
+pub mod standbys;
 pub(crate) mod task_ports;
 mod task_table;
 pub mod thefts;
 pub mod volume_groups;
+pub mod volume_operations;
 pub mod volumes;
 
 use crate::state::addresses::Addresses;
@@ -114,7 +115,6 @@ pub struct Tables {
     pub(crate) deployed_on: Arc<BTreeMap<Name, NodeId>>,
     pub(crate) events: EventLog,
     pub(crate) milestones: Arc<BTreeSet<Timestamp>>,
-    pub(crate) recovery: Option<Arc<recovery::Recovery>>,
     pub(crate) stacks: SharedMap<Name, Vec<Arc<StackVersion>>>,
     /// The latest deployment of each stack.
     pub(crate) deployments: SharedMap<Name, Arc<Deployment>>,

@@ -70,9 +70,6 @@ pub(crate) fn recovered_cluster(
     };
     let machine = new_node(id, &recovery.parameters)?;
     let mut recovered = recovery::recover(state, machine)?;
-    if recovery.backup.is_none() && recovery.before_entry.is_none() {
-        recovered.note_complete_log(state);
-    }
     if let Some(repository) = &recovery.repository {
         let mut ids = IdGen::from_seed(runtime::clock::seed());
         recovered.restore_volumes(repository, &mut ids)?;

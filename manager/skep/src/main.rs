@@ -3,7 +3,6 @@
 use agent::node::doctor::examine_without_daemon;
 use cli::{ExportedStandby, LocalNode};
 use command_line::ExportOptions;
-use common::WallTime;
 use common::node::NodeKind;
 use std::process::ExitCode;
 
@@ -24,7 +23,7 @@ fn export_standby(given: &ExportOptions) -> anyhow::Result<ExportedStandby> {
     let exported = copier::export(&given.from, &given.volume, &given.directory)?;
 
     Ok(ExportedStandby {
-        time: WallTime(exported.point.time_ms),
+        time: exported.time,
         paths: exported.paths,
     })
 }

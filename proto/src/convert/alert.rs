@@ -12,7 +12,7 @@ enums! {
     "receiver.kind": v1::ReceiverKind = ReceiverKind { Ntfy Webhook Gotify Heartbeat }
     "problem.severity": v1::Severity = Severity { Progress Warning Critical }
     "problem.kind": v1::ProblemKind = ProblemKind {
-        Quorum OldState FailoverDelayed FailoverPossible DataMissing DataLost WritesLost OldData
+        Quorum OldState FailoverDelayed FailoverPossible DataMissing WritesLost OldData
         SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock Stolen
         NotDeployed PlainTunnel
         NodeCloned NodeDown CrashLoop UpdateFailed JobFailed ReplicasMissing

@@ -47,8 +47,7 @@ use common::stack::git::GitSource;
 use common::time::cron::Cron;
 use common::time::millis;
 use common::{
-    ConfigId, Name, NetworkId, NodeId, ReplicationId, ServiceId, TaskId, Timestamp, Version,
-    WallTime,
+    ConfigId, Name, NetworkId, NodeId, ServiceId, SnapshotId, TaskId, Timestamp, Version, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -99,7 +98,7 @@ numbers! {
     NetworkId as u64,
     NodeId as u64,
     Ratio as u32,
-    ReplicationId as u64,
+    SnapshotId as u64,
     ServiceId as u64,
     TaskId as u64,
     Timestamp as u64,

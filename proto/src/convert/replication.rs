@@ -1,41 +1,53 @@
 //! The orders and reports of replications, and the policies of standbys.
 
 use super::Malformed;
-use super::field::{Field, enums, same_messages};
+use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::{limits, v1};
-use common::ReplicationId;
 use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::lineage::{Branch, Lineage};
 use common::volume::replication::{
-    CopyProgress, Installation, Loss, PointTime, ReplicatedVolume, ReplicationFailure,
-    ReplicationOrder, ReplicationReport, ReplicationWork, Rescue, Rescued, Restore, RestoreOrder,
+    CopyProgress, FailureKind, ReplicatedVolume, ReplicationFailure, ReplicationOrder,
+    ReplicationReport, ReplicationReports, ReplicationWork, Restore, RestoreSource, SyncTime,
 };
+use common::volume::snapshot::SnapshotContent;
 use common::volume::standby::{FailoverMode, StandbyPolicy, StandbyPolicyUpdate};
 use common::volume::{VolumeInstance, VolumeName};
-use std::collections::BTreeMap;
 
 same_messages! {
     "standby": StandbyPolicy;
     "standby": StandbyPolicyUpdate;
     "order": ReplicationOrder;
     "order.volumes": ReplicatedVolume;
-    "order.restore": RestoreOrder;
-    "order.restore.restore": Restore;
-    "order.rescue": Rescue;
-    "loss": Loss;
+    "order.restore": Restore;
     "home": HomeReport;
-    "report.rescued": Rescued;
     "report": ReplicationReport;
-    "report.point": PointTime;
+    "report.synced": SyncTime;
     "report.progress": CopyProgress;
     "report.failure": ReplicationFailure;
-    "report.result": Installation;
+    "snapshot": SnapshotContent;
+    "lineage": Lineage;
+    "lineage.branches": Branch;
 }
 
 enums! {
     "standby.failover": v1::FailoverMode = FailoverMode { Manual Auto }
     "home.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
-    "order.work": v1::replication_order::Work = ReplicationWork {
-        Sync Keep Finish Download Promote Remove
+    "order.work": v1::ReplicationWork = ReplicationWork {
+        Sync CatchUp Pause LastSync Fetch Install Archive Keep Remove
+    }
+    "report.failure.kind": v1::replication_failure::Kind = FailureKind {
+        Temporary UnsuitableTarget NoSpace Diverged DamagedRepository
+    }
+}
+
+oneof_messages! {
+    "order.restore.source": v1::RestoreSource = RestoreSource;
+}
+
+oneofs! {
+    v1::restore_source::Of = RestoreSource {
+        [Snapshot(id)] = [Snapshot(id)] id;
+        [Backup(id)] = [Backup(id)] id;
     }
 }
 
@@ -75,23 +87,36 @@ impl From<&[ReplicationOrder]> for v1::ReplicationOrders {
     }
 }
 
-impl TryFrom<v1::ReplicationReports> for BTreeMap<ReplicationId, ReplicationReport> {
+impl TryFrom<v1::ReplicationReports> for ReplicationReports {
     type Error = Malformed;
 
-    /// The text of a failure can reach the Raft log and a terminal.
+    /// Texts and snapshots can reach the Raft log and a terminal.
     fn try_from(wire: v1::ReplicationReports) -> Result<Self, Malformed> {
-        let mut reports: Self = Field::read(wire.reports, "reports")?;
-        for failure in reports.values_mut().filter_map(|it| it.failure.as_mut()) {
-            failure.text = limits::text(common::formats::text::one_line(&failure.text));
+        let mut reports = ReplicationReports {
+            of_orders: Field::read(wire.of_orders, "reports")?,
+            unlisted: Field::read(wire.unlisted, "unlisted")?,
+            lineages: Field::read(wire.lineages, "lineages")?,
+        };
+
+        reports.unlisted.retain(|_, it| it.is_plausible());
+        for report in reports.of_orders.values_mut() {
+            report.content.take_if(|it| !it.is_plausible());
+
+            let failure = report.failure.iter_mut().map(|it| &mut it.text);
+            for text in failure.chain(&mut report.snapshot_failure) {
+                *text = limits::text(common::formats::text::one_line(text));
+            }
         }
         Ok(reports)
     }
 }
 
-impl From<&BTreeMap<ReplicationId, ReplicationReport>> for v1::ReplicationReports {
-    fn from(reports: &BTreeMap<ReplicationId, ReplicationReport>) -> v1::ReplicationReports {
+impl From<&ReplicationReports> for v1::ReplicationReports {
+    fn from(reports: &ReplicationReports) -> v1::ReplicationReports {
         v1::ReplicationReports {
-            reports: reports.write(),
+            of_orders: reports.of_orders.write(),
+            unlisted: reports.unlisted.write(),
+            lineages: reports.lineages.write(),
         }
     }
 }

@@ -4,7 +4,7 @@ use super::field::{enums, messages, same_messages};
 use crate::v1;
 use common::status::access::{DashboardLoginView, LoginView};
 use common::status::alert::ReceiverView;
-use common::status::backup::{BackupStatus, SnapshotView};
+use common::status::backup::{BackupStatus, BackupView};
 use common::status::domains::{CertificateView, DomainOverview, DomainView};
 use common::status::image::{NewerImage, RemovedImages};
 use common::status::network::{AddressView, AttachedContainer};
@@ -27,7 +27,7 @@ same_messages! {
     "plan": PlanView;
     "receiver": ReceiverView;
     "removed_images": RemovedImages;
-    "snapshot": SnapshotView;
+    "snapshot": BackupView;
     "stack": StackView;
     "stack_file": StackFile;
     "task_usage": TaskUsage;

@@ -3,12 +3,12 @@
 use super::Malformed;
 use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::v1::{self, Empty, volume_action};
+use common::status::volume::SnapshotStatus;
 use common::status::volume::{
-    CopyHealth, CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView,
-    NodePresence, VolumeAction, VolumeView,
+    CopyHealth, CopyState, CopyView, HolderRole, HolderState, HolderView, NodePresence,
+    SnapshotView, VolumeAction, VolumeView,
 };
 use common::volume::PathState;
-use common::volume::kept::KeptReason;
 use common::volume::writers::{RunningWriter, WritableMount};
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ same_messages! {
     "volume": VolumeView;
     "holder": HolderView;
     "copy": CopyView;
-    "kept_copy": KeptCopyView;
+    "snapshot": SnapshotView;
     "writers": RunningWriter;
     "writers.mounts": WritableMount;
 }
@@ -24,13 +24,12 @@ same_messages! {
 enums! {
     "paths": v1::PathState = PathState { Missing Empty Content }
     "presence": v1::NodePresence = NodePresence { Up Down Removed }
-    "holder.role": v1::HolderRole = HolderRole { Home KeptCopy Other }
+    "holder.role": v1::HolderRole = HolderRole { Home Other }
     "holder.state": v1::HolderState = HolderState { Present Leaving Lost }
     "copy.state": v1::CopyState = CopyState { Standby Moving FailingOver Restoring }
     "copy.health": v1::CopyHealth = CopyHealth { Ready InProgress Failing }
-    "kept_copy.reason": v1::KeptReason = KeptReason {
-        Moved Regrouped Interrupted FailedOver Missing Restored HomeChanged Emptied WentBack Found
-        Recovered MoveForgotten Upgraded
+    "snapshot.status": v1::SnapshotStatus = SnapshotStatus {
+        Ancestor Diverged Unknown Pending Missing
     }
 }
 

@@ -346,7 +346,7 @@ fn check_last_backup(lab: &Lab, journal: &Journal) -> usize {
     });
 
     skep(lab, "backup run").ok();
-    skep(lab, "volume restore --yes shop_rows").ok();
+    skep(lab, "snapshot restore --yes shop_rows").ok();
     lab.wait_for("Postgres answers", HEALTHY_LIMIT, || {
         lab.host(1).skep(&SELECT).is_ok()
     });

@@ -19,6 +19,8 @@ const CARD: &str = "booted disk docker data";
 pub(super) const UNMOUNTED: &str = "unmounted";
 const COMPOSE_CONTAINER: &str = "shop-db-1";
 const OUTAGE: Duration = Duration::from_secs(5);
+/// This is long enough for an automatic failover.
+const HANG: Duration = Duration::from_secs(90);
 /// Within this time, a database has reported its last row, or an agent a new container.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
@@ -66,20 +68,30 @@ impl Life<'_> {
         Ok(())
     }
 
-    pub(super) fn prune_volume(&mut self, board: usize) -> Played {
-        self.type_command("stack rm shop")?;
-        self.check_rows();
+    /// The database crashes first, so that no running container has its volume.
+    pub(super) fn prune(&mut self, board: usize) -> Played {
+        let host = self.lab.host(board);
+        ensure!(host.is_on(), "the board is off");
+        self.manager()?;
 
-        let rows = self.file.rows;
-        let script = format!("docker volume rm {rows} && docker volume create {rows}");
+        let script = "docker ps -q -f label=skep.service.name | xargs -r docker kill || true; \
+                      docker system prune --volumes -f";
         eprintln!("{script}    # on rasp{board}");
-        if self.lab.host(board).is_on() {
-            // It fails if the board has no such volume, or a container uses it.
-            self.lab.host(board).shell(&script);
-            sleep(REPORT_DELAY);
-            self.excuse_what_is_gone();
-        }
-        self.deploy("shop")
+        host.shell(script).ok();
+
+        self.check_rows();
+        Ok(())
+    }
+
+    pub(super) fn hang_engine(&self, board: usize) -> Played {
+        let host = self.lab.host(board);
+        ensure!(host.is_on(), "the board is off");
+
+        eprintln!("# the engine of rasp{board} hangs for {HANG:?}");
+        host.freeze_engine();
+        sleep(HANG);
+        host.thaw_engine();
+        Ok(())
     }
 
     /// A card leaves its board for that, so each board is off for a moment.

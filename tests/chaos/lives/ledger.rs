@@ -37,7 +37,7 @@ pub(super) struct Ledger {
 #[derive(Clone, Copy, PartialEq)]
 enum Copies {
     All,
-    /// Those of which skep has not said that it will remove them.
+    /// Those that cannot expire.
     Lasting,
 }
 
@@ -181,50 +181,27 @@ impl Life<'_> {
     /// Returns where the copies are that `volume inspect` lists.
     fn places<'v>(&self, inspected: &'v Value, copies: Copies) -> Vec<Place<'v>> {
         let volume = text(inspected, "Name");
-        let kept = || list(inspected, "KeptCopies");
-        let counts = |copy: &Value| copies == Copies::All || copy["ExpiresIn"].is_null();
-        let has_id = |folder: &str, copy: &Value| folder.ends_with(text(copy, "ID"));
-        let mut directories = Vec::new();
-        let mut replicas = Vec::new();
+        let mut places = Vec::new();
 
-        for holder in list(inspected, "Holders") {
-            let is_ending = holder["State"] == "kept copy"
-                && kept().any(|it| it["Node"] == holder["Node"] && !counts(it));
-            if holder["State"] != "removing" && !is_ending {
-                directories.extend(self.paths(holder, &directory_of(volume)));
+        for holder in list(inspected, "Holders").filter(|it| it["State"] != "removing") {
+            let directories = self.paths(holder, &directory_of(volume));
+            places.extend(directories.into_iter().map(Place::Directory));
+        }
+
+        for snapshot in list(inspected, "Snapshots") {
+            let may_expire = snapshot["Status"] == "ancestor" && snapshot["Kind"] != "standby";
+            if copies == Copies::Lasting && may_expire {
+                continue;
+            }
+
+            for disk in ["docker", "data"] {
+                let path = format!("{disk}/.skep-copies/{}", text(snapshot, "ID"));
+                for folder in self.paths(snapshot, &path) {
+                    places.extend(places_in_snapshot(folder, volume));
+                }
             }
         }
-
-        for copy in kept().filter(|it| counts(it)) {
-            let name = format!("{volume}-kept-{}", text(copy, "ID"));
-            directories.extend(self.paths(copy, &directory_of(&name)));
-            replicas.extend(self.replicas(copy).filter(|it| has_id(it, copy)));
-        }
-
-        // skep lists no ID of these, so each replica on their node counts that is no kept copy.
-        for copy in list(inspected, "Copies") {
-            if copies == Copies::All || copy["State"] == "standby" {
-                let is_kept = |folder: &str| kept().any(|it| has_id(folder, it));
-                replicas.extend(self.replicas(copy).filter(|it| !is_kept(it)));
-            }
-        }
-
-        let mut places = Vec::from_iter(directories.into_iter().map(Place::Directory));
-        places.extend(
-            replicas
-                .into_iter()
-                .map(|folder| Place::Replica { folder, volume }),
-        );
         places
-    }
-
-    /// Returns the folders of all replicas on the node of a copy.
-    fn replicas(&self, copy: &Value) -> impl Iterator<Item = String> {
-        ["docker/.skep-copies", "data/.skep-copies"]
-            .into_iter()
-            .flat_map(move |it| self.paths(copy, it))
-            .flat_map(|it| std::fs::read_dir(it).into_iter().flatten().flatten())
-            .map(|it| it.path().display().to_string())
     }
 
     /// Looks for a path on the node of a copy, also on a disk that is not mounted.
@@ -241,4 +218,14 @@ impl Life<'_> {
         paths.retain(|it| Path::new(it).exists());
         paths
     }
+}
+
+/// A snapshot of ordinary folders names them by their positions, so each one is a place.
+fn places_in_snapshot(folder: String, volume: &str) -> Vec<Place<'_>> {
+    let Ok(entries) = std::fs::read_dir(format!("{folder}/volumes")) else {
+        return vec![Place::Replica { folder, volume }];
+    };
+
+    let paths = entries.flatten().map(|it| it.path().display().to_string());
+    paths.map(Place::Directory).collect()
 }

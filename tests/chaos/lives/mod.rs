@@ -128,17 +128,17 @@ impl Life<'_> {
             Step::DeployOtherStack => self.deploy("other")?,
             Step::Type(command, which) => self.type_command(&self.fill_in(command, which))?,
             Step::Join(role) => self.join(role)?,
-            Step::UseKept(position) => self.type_on_kept("use", self.file.rows, position)?,
-            Step::RemoveKept(position) => self.type_on_kept("rm", self.file.rows, position)?,
+            Step::RestoreSnapshot(position) => self.restore_snapshot(self.file.rows, position)?,
+            Step::RemoveSnapshot(position) => self.remove_snapshot(position)?,
             Step::BackUp => self.back_up()?,
-            Step::RestoreCluster | Step::Recover => {
+            Step::RestoreCluster | Step::Recover | Step::Compact => {
                 anyhow::bail!("only the simulation plays it")
             }
             Step::FollowRemedies => self.follow_remedy()?,
 
             Step::ComposeUp(which) => self.compose_up(self.board(which))?,
             Step::EmptyVolume => self.empty_volume(self.board(Which::Home))?,
-            Step::PruneVolume(which) => self.prune_volume(self.board(which))?,
+            Step::Prune(which) => self.prune(self.board(which))?,
             Step::SaveImages => {
                 let is_needed = remaining.iter().any(|it| matches!(it, Step::OldImage(_)));
                 ensure!(is_needed, "no later step uses them");
@@ -155,6 +155,7 @@ impl Life<'_> {
                     Death::InLongBlackout => self.black_out(&self.boards - &[home].into()),
                     Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly)?,
                     Death::Shutdown => self.shut_down(home)?,
+                    Death::HungEngine => self.hang_engine(home)?,
                 }
             }
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),

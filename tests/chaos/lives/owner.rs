@@ -13,7 +13,7 @@ const BOARDS_MAX: usize = 5;
 /// The owner has only the words of a question. These name a loss.
 const LOSSES: [&str; 4] = [
     "lacks the last changes",
-    "this removes the copy",
+    "this deletes",
     "nowhere else",
     "gives up the data",
 ];
@@ -116,14 +116,20 @@ impl<'a> Life<'a> {
             .replace("SERVICE", &format!("shop_{}", self.file.database))
     }
 
-    pub(super) fn type_on_kept(&mut self, verb: &str, volume: &str, position: usize) -> Played {
-        let copies = self.query(&["volume", "kept", "ls", volume]);
-        let copy = copies
-            .iter()
-            .cycle()
-            .nth(position)
-            .context("skep lists no kept copy")?;
-        self.type_command(&format!("volume kept {verb} {}", text(copy, "ID")))
+    pub(super) fn restore_snapshot(&mut self, volume: &str, position: usize) -> Played {
+        let id = self.snapshot_at(volume, position)?;
+        self.type_command(&format!("snapshot restore {volume} {id}"))
+    }
+
+    pub(super) fn remove_snapshot(&mut self, position: usize) -> Played {
+        let id = self.snapshot_at(self.file.rows, position)?;
+        self.type_command(&format!("snapshot rm {id}"))
+    }
+
+    fn snapshot_at(&self, volume: &str, position: usize) -> anyhow::Result<String> {
+        let snapshots = self.query(&["snapshot", "ls", volume]);
+        let found = snapshots.iter().cycle().nth(position);
+        Ok(text(found.context("skep lists no snapshot")?, "ID").to_owned())
     }
 
     /// Types a command, without the word `skep`. As in the simulation, the owner does not wait for
@@ -132,7 +138,7 @@ impl<'a> Life<'a> {
         self.manager()?;
 
         // An agreement must not excuse an earlier loss.
-        let removals = ["volume rm", "volume kept rm", "node rm"];
+        let removals = ["volume rm", "snapshot rm", "node rm"];
         let is_removal = removals.iter().any(|it| command.starts_with(it));
         if is_removal {
             self.check_rows();
@@ -170,7 +176,7 @@ impl<'a> Life<'a> {
                 .stderr
                 .rsplit('`')
                 .find_map(|it| it.strip_prefix("skep "))
-            && remedy.starts_with("volume ")
+            && (remedy.starts_with("volume ") || remedy.starts_with("snapshot "))
             && self.random.below(2) == 0
         {
             return self.type_remedy(remedy);
@@ -184,8 +190,8 @@ impl<'a> Life<'a> {
 
         if command == "stack deploy" {
             self.deploy("shop")
-        } else if let Some(volume) = command.strip_prefix("volume kept ls ") {
-            self.type_on_kept("use", volume, number as usize)
+        } else if let Some(volume) = command.strip_prefix("snapshot ls ") {
+            self.restore_snapshot(volume, number as usize)
         } else {
             self.type_command(&self.fill_in(command, Which::Number(number)))
         }

@@ -64,7 +64,7 @@ impl<'a> Life<'a> {
         let copy = match which {
             Which::Home => listed("Holders").find(|it| it["Home"] == true),
             Which::Standby => listed("Copies").find(|it| it["State"] == "standby"),
-            Which::KeptCopy => listed("KeptCopies").next_back(),
+            Which::Snapshot => listed("Snapshots").rfind(|it| it["Kind"] != "standby"),
             Which::Number(number) => return boards[number as usize % boards.len()],
         };
         copy.and_then(|it| board_named(text(it, "Node")))

@@ -48,7 +48,12 @@ pub(super) fn print_events(lab: &Lab) {
 
 /// Prints the cluster's state according to this host. Hosts may disagree, which is often the bug.
 fn view(host: &Host) {
-    for words in [&["status"][..], &["node", "ls"], &["service", "ls"]] {
+    for words in [
+        &["status"][..],
+        &["node", "ls"],
+        &["service", "ls"],
+        &["snapshot", "ls"],
+    ] {
         section(
             &format!("{}: skep {}", host.name(), words.join(" ")),
             &output(host, words),

@@ -1,7 +1,9 @@
 //! Backups with restic: single volumes come back, and so does a cluster whose disks are all lost.
 
 use crate::recovery::wipe;
-use tests::cluster::{WAIT_LIMIT, boot, form, ready, rows, skep, text, token, wait_running};
+use tests::cluster::{
+    WAIT_LIMIT, boot, form, ready, rows, skep, text, token, wait_for_snapshot, wait_running,
+};
 use tests::hosts::{Host, Lab};
 
 const COMPOSE: &str = r#"
@@ -87,23 +89,30 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     in_volume(host, "app_rows", "echo second >row");
     skep(&lab, "backup run").ok();
     let first = snapshots_of_rows(&lab).remove(0);
-    let copy = format!("volume restore --snapshot {first} --as copy app_rows");
+    let copy = format!("snapshot restore --as copy app_rows {first}");
     skep(&lab, &copy).ok();
     assert_eq!(in_volume(host, "copy", "cat row"), "first");
     skep(&lab, "volume rm copy").ok();
 
     in_volume(host, "app_rows", "echo third >row");
     host.shell("rm /var/lib/app/files*/large").ok();
-    let question = skep(&lab, "volume restore app_rows").refused();
+    let question = skep(&lab, "snapshot restore app_rows").refused();
     assert!(question.contains("goes back to"), "{question}");
 
-    skep(&lab, "volume restore --yes app_rows").ok();
+    skep(&lab, "snapshot restore --yes app_rows").ok();
     let in_task = skep(&lab, "exec app_db /testbox cat /data/row").ok();
     assert_eq!(in_task, "second");
     assert_eq!(host.shell(LIST_FILES).ok(), files);
-    let kept = skep(&lab, "volume kept ls -q app_rows").ok();
-    let set_aside = &format!("app_rows-kept-{kept}");
-    assert_eq!(in_volume(host, set_aside, "cat row"), "third");
+
+    let replaced = wait_for_snapshot(&lab, "rasp1", "former primary", "diverged");
+    skep(
+        &lab,
+        &format!("snapshot restore --as replaced app_rows {replaced}"),
+    )
+    .ok();
+    assert_eq!(in_volume(host, "replaced", "cat row"), "third");
+    skep(&lab, "volume rm replaced").ok();
+    skep(&lab, &format!("snapshot rm --yes {replaced}")).ok();
 
     // A target that is gone is a problem until a backup succeeds. That one replaces the first.
     host.shell("mv /srv/backups /srv/unmounted").ok();
@@ -143,7 +152,7 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     host.shell("rm -r /var/lib/app/files*/*").ok();
     let failure = skep(&lab, "backup run").refused();
     assert!(failure.contains("files [1] is empty, unlike"), "{failure}");
-    let question = skep(&lab, "volume restore app_rows").refused();
+    let question = skep(&lab, "snapshot restore app_rows").refused();
     assert!(question.contains("is empty in the snapshot"), "{question}");
 
     // Damage is a problem until a later check, such as that of a backup, no longer finds it.
@@ -157,7 +166,7 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     skep(&lab, "backup run").ok();
     assert!(!status().contains("is damaged"), "{}", status());
 
-    let leftovers = "ls -A $(docker info -f '{{.DockerRootDir}}')/.skep-copies
+    let leftovers = "find /var/lib/docker/.skep-copies -mindepth 1 ! -name '*.marker'
         find /run/skep -name 'restic-*'";
     lab.wait_for("the temporary files are gone", WAIT_LIMIT, || {
         host.shell(leftovers).ok().is_empty()
@@ -419,26 +428,24 @@ fn a_volume_that_binds_a_folder_is_saved_moved_and_restored() {
     skep(&lab, "volume mv app_rows rasp2").ok();
     assert_eq!(second.shell("cat /srv/usb/rows/row").ok(), "newer");
     assert_eq!(in_task(), "newer");
-    second
-        .shell("test -d /srv/usb/.skep-copies -a ! -d /var/lib/docker/.skep-copies")
-        .ok();
+    let on_card = "find /var/lib/docker/.skep-copies -mindepth 1 -type d";
+    assert_eq!(second.shell(on_card).ok(), "");
 
-    skep(&lab, "volume restore --yes app_rows").ok();
+    second.shell("echo newest >/srv/usb/rows/row").ok();
+    skep(&lab, "snapshot restore --yes app_rows").ok();
     assert_eq!(in_task(), "saved");
-    assert_eq!(second.shell("cat /srv/usb/rows-kept-*/row").ok(), "newer");
 
-    let kept = second.shell("ls /srv/usb | sed -n s/rows-kept-//p").ok();
-    let reader =
-        format!("docker create --name reader -v app_rows-kept-{kept}:/data box:1 graceful");
-    second.shell(&reader).ok();
-    skep(&lab, &format!("volume kept rm --yes {kept}")).ok();
+    let replaced = wait_for_snapshot(&lab, "rasp2", "former primary", "diverged");
+    let folder = format!("/srv/usb/.skep-copies/{replaced}");
+    assert_eq!(
+        second.read_file(&format!("{folder}/volumes/1/row")),
+        "newest"
+    );
 
-    // The files stay for as long as a container has their volume.
-    let still_there = second.shell("sleep 3 && cat /srv/usb/rows-kept-*/row");
-    assert_eq!(still_there.ok(), "newer");
-    second.shell("docker rm reader").ok();
-    lab.wait_for("the kept folder is gone", WAIT_LIMIT, || {
-        !second.shell("ls /srv/usb").ok().contains("kept")
+    skep(&lab, &format!("snapshot rm --yes {replaced}")).ok();
+    lab.wait_for("the snapshot is gone from both disks", WAIT_LIMIT, || {
+        let is_on_disk = second.run(&["test", "-e", &folder]).is_ok();
+        !is_on_disk && second.shell(on_card).ok().is_empty()
     });
 }
 
@@ -517,7 +524,7 @@ fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
     in_volume(home, "app_rows", "echo newer >row");
     skep(
         &lab,
-        &format!("volume restore --yes --snapshot {under_lock} app_rows"),
+        &format!("snapshot restore --yes app_rows {under_lock}"),
     )
     .ok();
     assert_eq!(in_volume(home, "app_rows", "cat row"), "saved");
@@ -546,7 +553,7 @@ fn a_restore_that_reads_corrupt_data_makes_that_a_problem() {
         "dd if=/dev/zero of={largest} bs=1k seek=100 count=1 conv=notrunc"
     ))
     .ok();
-    skep(&lab, "volume restore --yes app_rows").refused();
+    skep(&lab, "snapshot restore --yes app_rows").refused();
 
     let status = skep(&lab, "status").stdout;
     assert!(status.contains("is damaged"), "{status}");

@@ -5,7 +5,9 @@ use crate::backups::in_volume;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use tests::browser::Browser;
-use tests::cluster::{WAIT_LIMIT, boot, form, rows, running, skep, text, wait_running};
+use tests::cluster::{
+    WAIT_LIMIT, boot, form, rows, running, skep, text, wait_for_snapshot, wait_running,
+};
 use tests::domains::visit;
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 use tests::images::Image;
@@ -526,7 +528,7 @@ fn data_gets_standbys_fails_over_and_is_restored_in_the_browser() {
     lab.power_off(2);
     visit.open("/");
     browser.wait_for_text("#problems", "Use 2 standbys, and lose up to");
-    visit.accept("[data-action=failover]", "home of shop_rows");
+    visit.accept("[data-action=failover]", "primary of shop_rows");
     lab.wait_for("both run with their standbys", WAIT_LIMIT, || {
         let tasks = [running(manager, "blog_db"), running(manager, "shop_db")].concat();
         tasks
@@ -558,9 +560,11 @@ fn data_gets_standbys_fails_over_and_is_restored_in_the_browser() {
         "goes back to",
     );
     wait_for_row("first");
-    browser.wait_for_text("#kept", "Use this copy");
+    let replaced = wait_for_snapshot(&lab, "rasp1", "former primary", "diverged");
+    browser.wait_for_text("#snapshots", "former primary");
     visit.check_page("copies");
 
-    visit.accept("[data-action=use-kept]", "becomes a kept copy");
+    let button = format!("[data-action=restore-snapshot]:has([value='{replaced}'])");
+    visit.accept(&button, "is kept as a snapshot");
     wait_for_row("second");
 }

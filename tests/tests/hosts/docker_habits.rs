@@ -1,7 +1,7 @@
 //! The commands that people know from plain Docker cost no rows: its cleanup commands, and a
 //! `docker compose up` after a takeover.
 
-use tests::cluster::{WAIT_LIMIT, containers, form, skep, wait_running};
+use tests::cluster::{WAIT_LIMIT, containers, form, skep, wait_for_snapshot, wait_running};
 use tests::hosts::{Daemon, Engine, Host, Lab, Signal};
 use tests::images::Image;
 
@@ -169,6 +169,35 @@ fn a_volume_from_compose_is_protected_as_long_as_a_service_has_it() {
     host.shell(PRUNE).ok();
     assert_eq!(volumes(host), [""; 0]);
     host.shell("test ! -e /var/lib/docker/skep-volumes").ok();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_volume_from_compose_stays_protected_through_moves_and_restores() {
+    let lab = Lab::new("compose-moves", 2);
+    let [first, second] = [1, 2].map(|it| lab.host(it));
+    take_over_shop(&lab);
+    let all = volumes(first);
+
+    // The stopped container of Compose keeps the files in their place until the data returns.
+    skep(&lab, "volume mv shop_data rasp2").ok();
+    assert!(insert_rows(second, &container_of(second, "shop_db")));
+    skep(&lab, "volume mv shop_data rasp1").ok();
+    assert_eq!(rows_in(first, &all), [2 * ROWS; 2]);
+
+    let snapshot = wait_for_snapshot(&lab, "rasp1", "former primary", "ancestor");
+    let restore = format!("snapshot restore --yes shop_data {snapshot}");
+    skep(&lab, &restore).ok();
+    skep(&lab, "stack stop shop").ok();
+    first.shell(PRUNE).ok();
+    assert_eq!(rows_in(first, &all), [ROWS; 2]);
+
+    // The prune has removed that container.
+    skep(&lab, "volume mv shop_data rasp2").ok();
+    assert_eq!(rows_in(second, &all), [ROWS; 2]);
+    lab.wait_for("the volumes are gone", WAIT_LIMIT, || {
+        volumes(first).is_empty()
+    });
 }
 
 #[test]

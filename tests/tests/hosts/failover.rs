@@ -1,10 +1,11 @@
 //! Data outlives the usual accidents of a home: a switch that reboots, a blackout, a shutdown, a
-//! card that turns read-only, and the loss of one of two boards.
+//! card that turns read-only, an engine that fails, and the loss of one of two boards.
 
 use std::thread::sleep;
 use std::time::Duration;
 use tests::cluster::{
     WAIT_LIMIT, boot, containers, form, reachable_managers, ready, rows, skep, tasks,
+    wait_for_snapshot,
 };
 use tests::hosts::{Host, Lab, Signal};
 use tests::ledger::{Ledger, Settings};
@@ -42,6 +43,13 @@ fn wait_for_run(lab: &Lab, ledger: &Ledger<'_>, number: usize) {
         ledger.runs().len() >= number
     });
     ledger.wait_for_commit();
+}
+
+#[track_caller]
+fn assert_no_loss(ledger: &Ledger<'_>) {
+    let found = Vec::from_iter(ledger.runs().iter().map(|it| it.found));
+    println!("the starts have found {found:?} rows");
+    assert_eq!(ledger.lost_commits(0).len(), 0);
 }
 
 #[test]
@@ -115,35 +123,70 @@ fn a_standby_gets_all_commits_from_a_card_that_turns_read_only() {
     ledger.home().expect("it has a home").shell(fail).ok();
 
     wait_for_run(&lab, &ledger, 2);
-    assert_eq!(ledger.lost_commits(0).len(), 0);
+    assert_no_loss(&ledger);
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_home_that_shuts_down_hands_its_data_over() {
+fn a_primary_that_shuts_down_hands_all_rows_of_sqlite_over() {
     let lab = boot("hand-over", 3);
     form(&lab, 3);
-    let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1h}");
+    let settings = Settings {
+        standby: "{every: 1h, failover: auto, failover_after: 1h}",
+        constraint: "node.hostname != rasp1",
+        stop: Duration::ZERO,
+    };
+    let ledger = Ledger::deploy_sqlite(&lab, "app", settings);
     wait_until_healthy(&lab);
 
-    let home = ledger.home().expect("it has a home");
-    lab.shut_down(home.index());
+    let former = ledger.home().expect("it has a primary");
+    let folder = ledger.folder();
+    let is_mostly_log = format!("cd {folder}; [ $(stat -c %s db-wal) -gt $(stat -c %s db) ]");
+    former.shell(&is_mostly_log).ok();
+
+    lab.shut_down(former.index());
     wait_for_run(&lab, &ledger, 2);
-    assert_eq!(ledger.lost_commits(0).len(), 0);
+    assert_no_loss(&ledger);
 
-    // The board boots without its USB disk, whose data must not go to the card.
-    let data = lab.folder().join(home.name()).join("data");
-    std::fs::rename(data.join("app-log"), data.join("unplugged")).expect("it has the folder");
-    lab.power_on(home.index());
-    wait_for_status(&lab, lab.host(1), "mount its disk");
-
-    home.shell("cd /var/lib/data; mv unplugged app-log").ok();
+    lab.power_on(former.index());
+    let snapshot = wait_for_snapshot(&lab, former.name(), "former primary", "ancestor");
     wait_until_healthy(&lab);
-    let kept = skep(&lab, "volume kept ls").ok();
-    assert!(
-        kept.contains("from before a move") && !kept.contains("found on"),
-        "{kept}"
-    );
+
+    // Docker's cleanup leaves the snapshot, which then undoes an `rm`.
+    former.shell("docker system prune --volumes -f").ok();
+    let primary = ledger.home().expect("it has a primary");
+    primary.shell(&format!("rm -rf {folder}/*")).ok();
+
+    skep(&lab, &format!("snapshot restore --yes app_rows {snapshot}")).ok();
+    wait_for_run(&lab, &ledger, 3);
+    let runs = ledger.runs();
+    assert_eq!(runs[2].found, runs[1].found);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_engine_that_stops_or_hangs_costs_no_commit() {
+    let lab = boot("failed-engine", 3);
+    form(&lab, 3);
+    let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1s}");
+    wait_until_healthy(&lab);
+
+    let first = ledger.home().expect("it has a primary");
+    first.kill_engine(Signal::SIGTERM);
+    wait_for_run(&lab, &ledger, 2);
+    assert_no_loss(&ledger);
+
+    first.start_engine();
+    wait_for_snapshot(&lab, first.name(), "former primary", "ancestor");
+    wait_until_healthy(&lab);
+
+    let second = ledger.home().expect("it has a primary");
+    second.freeze_engine();
+    wait_for_run(&lab, &ledger, 3);
+    assert_no_loss(&ledger);
+
+    second.thaw_engine();
+    wait_for_snapshot(&lab, second.name(), "former primary", "ancestor");
 }
 
 #[test]
@@ -210,21 +253,17 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
     assert!(skep(&lab, "recover").refused().contains("rasp2 is off"));
     skep(&lab, "recover --yes").ok();
     wait_for_run(&lab, &ledger, 2);
-    assert_eq!(ledger.lost_commits(0).len(), 0);
+    assert_no_loss(&ledger);
 
     lab.power_on(2);
     lab.wait_for("the other board is back", 2 * WAIT_LIMIT, || {
         ready(survivor) == 2
     });
     wait_for_status(&lab, survivor, "skep node promote rasp2");
-    assert!(
-        skep(&lab, "volume kept ls")
-            .ok()
-            .contains("before a failover")
-    );
+    wait_for_snapshot(&lab, "rasp2", "former primary", "ancestor");
     assert_eq!(ledger.runs().len(), 2);
 
-    // The way back raises no doubt about that copy.
+    // The way back raises no doubt about that snapshot.
     skep(&lab, "node promote rasp2").ok();
     lab.wait_for("it can take over", WAIT_LIMIT, || {
         reachable_managers(survivor) == 2 && ledger.standby_complete_until().is_some()
@@ -234,8 +273,8 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
     home.skep(&["recover", "--yes"]).ok();
 
     wait_for_run(&lab, &ledger, 3);
-    assert_eq!(ledger.lost_commits(0).len(), 0);
-    assert!(!home.skep(&["status"]).stdout.contains("old data"));
+    assert_no_loss(&ledger);
+    assert!(!home.skep(&["status"]).stdout.contains("lacks changes"));
 }
 
 #[test]

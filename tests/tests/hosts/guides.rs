@@ -12,7 +12,8 @@ use crate::recovery::wipe;
 use reader::Reader;
 use shop::{cluster, load_stand_in};
 use tests::cluster::{
-    WAIT_LIMIT, containers, reachable_managers, ready, skep, status, token, wait_running,
+    WAIT_LIMIT, containers, reachable_managers, ready, skep, status, token, wait_for_snapshot,
+    wait_running,
 };
 use tests::hosts::Lab;
 
@@ -22,6 +23,7 @@ fn a_card_has_died() {
     let lab = cluster("guide-card", 3, 3);
     shop::deploy(&lab, "rasp3");
     shop::add_standby(&lab, lab.host(1));
+    wait_for_snapshot(&lab, "rasp2", "daily", "ancestor");
 
     let mut reader = Reader::open(&lab, "guides/dead-card.md");
     reader.fill_in("SKEP-1-…", &token(lab.host(1), "manager"));
@@ -95,15 +97,16 @@ fn backups_undo_an_upgrade_and_restore_a_volume_and_the_cluster() {
     upgrade.run_through("stack deploy");
     shop::in_database(&lab, "busybox grep ruined /data/orders").ok();
 
-    upgrade.run_through("kept ls");
+    upgrade.run_through("snapshot ls");
     shop::assert_has_order(&lab);
-    host.shell("grep -rq ruined /var/lib/docker/volumes").ok();
-    host.shell("skep volume kept rm --yes $(skep volume kept ls -q)")
+    host.shell("grep -rq ruined /var/lib/docker/.skep-copies")
         .ok();
+    let ruined = wait_for_snapshot(&lab, "rasp1", "former primary", "diverged");
+    skep(&lab, &format!("snapshot rm --yes {ruined}")).ok();
 
     let mut restore = Reader::open(&lab, "guides/restore.md");
     shop::in_database(&lab, "echo deleted >/data/orders").ok();
-    restore.run_through("kept ls");
+    restore.run_through("snapshot ls");
     shop::assert_has_order(&lab);
 
     wipe(&lab, host);

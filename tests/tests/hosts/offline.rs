@@ -1,6 +1,6 @@
 //! Without a leader, each node keeps its own tasks running, also after a reboot.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, rows, running, skep, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, ready, running, skep, wait_for_snapshot};
 use tests::hosts::{Host, Lab};
 
 const STORE: &str = "/var/lib/skep/offline";
@@ -195,9 +195,5 @@ fn a_former_home_gives_way_to_its_standby_without_a_manager() {
     assert_eq!(containers(new_home, "db").len(), 1);
 
     lab.power_on(1);
-    lab.wait_for("what it has written is a kept copy", WAIT_LIMIT, || {
-        rows(manager, &["volume", "kept", "ls"])
-            .iter()
-            .any(|it| text(it, "Node") == "rasp2")
-    });
+    wait_for_snapshot(&lab, "rasp2", "former primary", "diverged");
 }

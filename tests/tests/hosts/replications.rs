@@ -2,7 +2,7 @@
 
 use crate::backups::start_sftp_server;
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, token, wait_running,
+    WAIT_LIMIT, boot, containers, form, ready, rows, skep, status, text, token, wait_for_snapshot,
 };
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
@@ -16,19 +16,19 @@ services:
     deploy: {placement: {constraints: [node.hostname != rasp1]}}
     volumes:
       - rows:/data
-      - /var/lib/app/files:/files
-      - /var/lib/app/settings:/settings
+      - /var/lib/data/app/files:/files
+      - /var/lib/data/app/settings:/settings
       - {type: bind, source: REPORT, target: /report, bind: {x-volume-policy: none}}
 volumes:
   rows: {x-standby: STANDBY}
 "#;
 
-const CREATE_FILES: &str = "mkdir -p /var/lib/app/files/shared && cd /var/lib/app &&
+const CREATE_FILES: &str = "mkdir -p /var/lib/data/app/files/shared && cd /var/lib/data/app &&
     echo setting >settings && cd files && head -c 3000000 /dev/urandom >large &&
     ln large hard && ln -s /etc/passwd link && truncate -s 1G sparse && touch 'odd name' &&
     chown 70:71 shared large && chmod 2750 shared";
 
-const LIST_FILES: &str = "cd /var/lib/app &&
+const LIST_FILES: &str = "cd /var/lib/data/app &&
     find files settings -printf '%p %y %m %U %G %n %l %T@\\n' | sort &&
     stat -c %s files/sparse && cat settings files/large | cksum";
 
@@ -56,25 +56,35 @@ fn column(lab: &Lab, key: &str) -> String {
     found.map_or(String::new(), |it| text(it, key).to_owned())
 }
 
-/// Waits for a kept copy on the node with this word in its reason, and returns its ID.
-fn kept_copy(lab: &Lab, node: &str, reason: &str) -> String {
-    let find = || {
-        let copies = rows(lab.host(1), &["volume", "kept", "ls"]);
-        let found = copies
-            .iter()
-            .find(|it| text(it, "Node") == node && text(it, "Reason").contains(reason));
-        found.map(|it| text(it, "ID").to_owned())
-    };
-
-    lab.wait_for("the copy is kept", WAIT_LIMIT, || find().is_some());
-    find().expect("it stays")
+/// Returns the count in the live data.
+fn count_on(host: &Host) -> u64 {
+    count_in(
+        host,
+        "$(docker volume inspect -f '{{.Mountpoint}}' app_rows)",
+    )
 }
 
-/// Returns the count in the node's copy of the volume.
-fn count_on(host: &Host) -> u64 {
-    let folder = "$(docker volume inspect -f '{{.Mountpoint}}' app_rows)";
+/// Returns the count in the snapshot of a former primary, where `app_rows` is the third volume.
+fn count_in_snapshot(host: &Host, id: &str) -> u64 {
+    count_in(
+        host,
+        &format!("/var/lib/docker/.skep-copies/{id}/volumes/2"),
+    )
+}
+
+fn count_in(host: &Host, folder: &str) -> u64 {
     let count = host.shell(&format!("od -An -tu8 {folder}/count")).ok();
     count.trim().parse().expect("the file has one number")
+}
+
+fn restore(lab: &Lab, id: &str) {
+    skep(lab, &format!("snapshot restore --yes app_rows {id}")).ok();
+}
+
+fn wait_for_problem(lab: &Lab, text: &str) {
+    lab.wait_for(text, WAIT_LIMIT, || {
+        skep(lab, "status --format json").stdout.contains(text)
+    });
 }
 
 /// Waits until the standby has all that was written so far.
@@ -105,6 +115,8 @@ fn count_at_start(lab: &Lab, number: usize) -> u64 {
     assert_eq!(text.lines().count(), number, "{text}");
     let last = text.lines().last().and_then(|it| it.strip_prefix("start "));
     let first_count: u64 = last.and_then(|it| it.parse().ok()).expect("one writer");
+
+    println!("start {number} has found the count {}", first_count - 1);
     first_count - 1
 }
 
@@ -120,58 +132,61 @@ fn a_move_takes_all_data_along_and_overwrites_nothing() {
     // Other data in the way ends the move before the task has stopped.
     let target = lab.host(3);
     target
-        .shell("mkdir -p /var/lib/app && echo mine >/var/lib/app/settings")
+        .shell("mkdir -p /var/lib/data/app && echo mine >/var/lib/data/app/settings")
         .ok();
     let refusal = skep(&lab, "volume mv app_rows rasp3").refused();
     assert!(
-        refusal.contains("other data at /var/lib/app/settings"),
+        refusal.contains("other data at /var/lib/data/app/settings"),
         "{refusal}"
     );
     assert_eq!(count_at_start(&lab, 1), 0);
-    target.shell("rm -r /var/lib/app").ok();
+    target.shell("rm -r /var/lib/data/app").ok();
 
     let output = skep(&lab, "volume mv app_rows rasp3").ok();
-    assert!(output.contains("rasp2 keeps a copy"), "{output}");
-    assert_eq!(count_at_start(&lab, 2), count_on(lab.host(2)));
+    assert!(output.contains("kept as a snapshot"), "{output}");
     assert_eq!(target.shell(LIST_FILES).ok(), files);
-    assert_eq!(column(&lab, "Copies"), "rasp2 (1 kept)");
 
-    // On the way back, the kept copy is in the way, with an edit that is nowhere else.
-    lab.host(2).shell("echo edited >/var/lib/app/settings").ok();
+    let source = lab.host(2);
+    let first = wait_for_snapshot(&lab, "rasp2", "former primary", "ancestor");
+    assert_eq!(count_at_start(&lab, 2), count_in_snapshot(source, &first));
+    assert_eq!(
+        source
+            .shell("ls /var/lib/data/app; docker volume ls -q")
+            .ok(),
+        ""
+    );
+    lab.wait_for("only the snapshot is listed", WAIT_LIMIT, || {
+        column(&lab, "Copies") == "rasp2 (1 snapshot)"
+    });
+
+    target.shell("echo edited >/var/lib/data/app/settings").ok();
+    let edited_files = target.shell(LIST_FILES).ok();
     skep(
         &lab,
         "node update --availability drain --move-volumes rasp3",
     )
     .ok();
-    assert_eq!(count_at_start(&lab, 3), count_on(target));
+
+    let second = wait_for_snapshot(&lab, "rasp3", "former primary", "ancestor");
+    assert_eq!(count_at_start(&lab, 3), count_in_snapshot(target, &second));
     assert_eq!(containers(target, "app_db"), [""; 0]);
-    assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
+    assert_eq!(source.shell(LIST_FILES).ok(), edited_files);
 
-    let set_aside = kept_copy(&lab, "rasp2", "move");
-    let listed = skep(&lab, "volume kept ls").ok();
-    assert!(
-        listed
-            .lines()
-            .any(|it| it.starts_with(&set_aside) && it.contains("never")),
-        "{listed}"
-    );
+    restore(&lab, &first);
+    assert_eq!(count_at_start(&lab, 4), count_in_snapshot(source, &first));
+    assert_eq!(source.shell(LIST_FILES).ok(), files);
 
-    skep(&lab, &format!("volume kept use --yes {set_aside}")).ok();
-    assert_eq!(
-        lab.host(2).shell("cat /var/lib/app/settings").ok(),
-        "edited"
-    );
-
-    let replaced = kept_copy(&lab, "rasp2", "other data");
-    let question = skep(&lab, &format!("volume kept rm {replaced}")).refused();
+    let replaced = wait_for_snapshot(&lab, "rasp2", "former primary", "diverged");
+    let question = skep(&lab, &format!("snapshot rm {replaced}")).refused();
     assert!(question.contains("nowhere else"), "{question}");
 
-    skep(&lab, &format!("volume kept rm --yes {replaced}")).ok();
+    // The snapshot has a folder on each of the two disks.
+    let folders = format!("ls -d /var/lib/*/.skep-copies/{replaced}");
+    assert_eq!(source.shell(&folders).stdout.lines().count(), 2);
+
+    skep(&lab, &format!("snapshot rm --yes {replaced}")).ok();
     lab.wait_for("the node has deleted it", WAIT_LIMIT, || {
-        !lab.host(2)
-            .shell("ls /var/lib/app; docker volume ls -q")
-            .ok()
-            .contains("-kept-")
+        source.shell(&folders).stdout.is_empty()
     });
 }
 
@@ -191,6 +206,15 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
         has_standby_on("rasp3")
     });
 
+    let daily = wait_for_snapshot(&lab, "rasp3", "daily", "ancestor");
+    let export = |folder: &str| {
+        lab.host(3).skep(&["volume", "export", &daily, folder]).ok();
+        let listing = LIST_FILES.replace("cd /var", &format!("cd {folder}/var"));
+        assert_eq!(lab.host(3).shell(&listing).ok(), files);
+        count_in(lab.host(3), &format!("{folder}/app_rows"))
+    };
+    let daily_count = export("/root/before");
+
     let count_before = count_on(lab.host(2));
     wait_synced(&lab);
 
@@ -209,69 +233,53 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
         ready(manager) == 3
     });
     lab.wait_for("it gets a standby", WAIT_LIMIT, || has_standby_on("rasp2"));
-    assert_eq!(column(&lab, "Copies"), "rasp2 (1 kept)");
+    let former = wait_for_snapshot(&lab, "rasp2", "former primary", "diverged");
     assert_eq!(containers(lab.host(2), "app_db"), [""; 0]);
 
-    // One volume loses its files, and gets new ones before the next sync. The others go on.
-    // No sync may see a part of the deletion, so the standby is away meanwhile.
-    lab.host(2).kill_daemon(Signal::SIGKILL);
-    lab.host(3)
-        .shell("cd /var/lib/app/files && rm -r * && echo new >large")
-        .ok();
-    lab.host(2).start_daemon(Daemon::Full);
-
-    let emptied = kept_copy(&lab, "rasp2", "emptied");
-    let problems = skep(&lab, "status").stdout;
-    assert!(
-        problems.contains("/var/lib/app/files was emptied"),
-        "{problems}"
-    );
+    // The standby follows an `rm`, and Docker's cleanup deletes no snapshot.
+    let destroy = "cd /var/lib/data/app; echo overwritten 1<>settings
+        rm -rf files/* /var/lib/docker/volumes/app_rows/_data/*";
+    lab.host(3).shell(destroy).ok();
     wait_synced(&lab);
+    for host in lab.hosts() {
+        host.shell("docker system prune --volumes -f").ok();
+    }
+    assert!(count_in_snapshot(lab.host(2), &former) >= count_before);
 
-    let put_to_use = format!("volume kept use --yes {emptied}");
-    let refusal = skep(&lab, &put_to_use).refused();
-    assert!(refusal.contains("first run `skep volume mv"), "{refusal}");
+    restore(&lab, &daily);
+    assert_eq!(count_at_start(&lab, 3), daily_count);
+    assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
 
-    skep(&lab, "volume mv app_rows rasp2").ok();
-    skep(&lab, &put_to_use).ok();
-    wait_running(&lab, manager, "app_db", 1);
-    assert_eq!(lab.host(2).shell(LIST_FILES).ok(), files);
-    kept_copy(&lab, "rasp2", "failover");
+    // The snapshot stays, and shares no file with the live data.
+    lab.host(3).shell(destroy).ok();
+    assert_eq!(wait_for_snapshot(&lab, "rasp3", "daily", "ancestor"), daily);
+    assert_eq!(export("/root/after"), daily_count);
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_home_that_joins_again_gets_a_standby_that_works() {
+fn a_primary_that_joins_again_keeps_its_standby_and_its_snapshots() {
     let lab = cluster_with_counter("rejoined-home", "{every: 2s}");
     let manager = lab.host(1);
     let home = lab.host(2);
 
-    // Only a complete copy has an age.
-    let complete_copies = || column(&lab, "Standby").matches(" old)").count();
-    lab.wait_for("the standby is complete", WAIT_LIMIT, || {
-        complete_copies() == 1
-    });
+    let daily = wait_for_snapshot(&lab, "rasp3", "daily", "ancestor");
 
     home.skep(&["leave"]).ok();
-    home.shell("echo from an old image >/var/lib/app/settings")
-        .ok();
+    home.shell("echo edited >/var/lib/data/app/settings").ok();
     skep(&lab, "node rm --force --yes rasp2").ok();
     let token = token(manager, "worker");
     home.skep(&["join", "--token", &token, &manager.current_address()])
         .ok();
 
-    let previous = kept_copy(&lab, "rasp3", "other data");
-    lab.wait_for("a new one is complete", WAIT_LIMIT, || {
-        complete_copies() == 1
-    });
-
     assert!(count_at_start(&lab, 2) > 0);
+    wait_synced(&lab);
     let problems = skep(&lab, "status").stdout;
     assert!(!problems.contains("standby"), "{problems}");
 
-    // Both copies are on the same node.
-    skep(&lab, &format!("volume kept use --yes {previous}")).ok();
-    let settings = lab.host(3).shell("cat /var/lib/app/settings").ok();
+    // The snapshot and the standby are on the same node.
+    restore(&lab, &daily);
+    let settings = lab.host(3).shell("cat /var/lib/data/app/settings").ok();
     assert_eq!(settings, "setting");
 }
 
@@ -283,32 +291,44 @@ fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
     wait_synced(&lab);
 
     // The image has the bind mounts. The named volume is on another disk, and stays as it is.
-    home.shell("cp -a /var/lib/skep/generations /root/image")
+    home.shell("cp -a /var/lib/data/.skep-copies /root/image")
         .ok();
-    home.shell("echo newer >/var/lib/app/settings").ok();
+    home.shell("echo newer >/var/lib/data/app/settings").ok();
+    let count = count_on(home);
     wait_synced(&lab);
 
     home.kill_daemon(Signal::SIGKILL);
-    home.shell("cp /root/image/* /var/lib/skep/generations")
+    home.shell("cp /root/image/* /var/lib/data/.skep-copies")
         .ok();
-    home.shell("echo setting >/var/lib/app/settings").ok();
+    home.shell("echo setting >/var/lib/data/app/settings").ok();
     home.start_daemon(Daemon::Full);
 
-    lab.wait_for("the status names the cause", WAIT_LIMIT, || {
-        let problems = skep(&lab, "status").stdout;
-        problems.contains("has gone back to older data") && problems.contains("an old image")
-    });
+    wait_for_problem(&lab, "lacks changes that its standby on rasp3 has");
+    let problems = skep(&lab, "status").stdout;
+    for remedy in ["skep volume failover app_rows", "--accept-loss"] {
+        assert!(problems.contains(remedy), "{problems}");
+    }
+    wait_for_snapshot(&lab, "rasp3", "standby", "diverged");
 
-    wait_synced(&lab);
-    let newer = kept_copy(&lab, "rasp3", "went back");
-    skep(&lab, &format!("volume kept use --yes {newer}")).ok();
-    assert_eq!(lab.host(3).shell("cat /var/lib/app/settings").ok(), "newer");
+    // Not even the last sync of a failover overwrites it.
+    skep(&lab, "volume failover --yes app_rows").ok();
+    assert!(count_at_start(&lab, 2) >= count);
+    assert_eq!(
+        lab.host(3).shell("cat /var/lib/data/app/settings").ok(),
+        "newer"
+    );
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_standby_becomes_plain_files_without_a_cluster() {
     let lab = cluster_with_counter("export", "{every: 2s}");
+    wait_for_snapshot(&lab, "rasp3", "daily", "ancestor");
+
+    // Without an ID, the export is of the snapshot that descends from all others.
+    lab.host(2)
+        .shell("echo newer >/var/lib/data/app/settings")
+        .ok();
     let files = lab.host(2).shell(LIST_FILES).ok();
     wait_synced(&lab);
 
@@ -324,7 +344,7 @@ fn a_standby_becomes_plain_files_without_a_cluster() {
         let listing = LIST_FILES.replace("cd /var", &format!("cd {folder}/var"));
         assert_eq!(last.shell(&listing).ok(), files);
         last.shell(&format!(
-            "cd {folder} && test -s app_rows/count && echo x >>var/lib/app/files/large"
+            "cd {folder} && test -s app_rows/count && echo x >>var/lib/data/app/files/large"
         ))
         .ok();
     }
@@ -360,6 +380,10 @@ fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
     // name of the file is a valid ID by chance.
     standby.write_file("/var/lib/skep/copies/databases2024", b"precious");
 
+    // A bind mount on the same disk as the data directory has its marker there.
+    home.shell("cp -a /var/lib/data/.skep-copies /var/lib/skep/markers")
+        .ok();
+
     home.skep(&["purge", "--yes"]).ok();
     standby.skep(&["purge", "--yes"]).ok();
 
@@ -391,7 +415,7 @@ fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
     home.kill_daemon(Signal::SIGKILL);
     home.shell("docker rm -f $(docker ps -aq) && docker volume rm app_rows")
         .ok();
-    home.shell("rm -r /var/lib/skep/* /var/lib/app && mkdir -p /var/lib/app/files")
+    home.shell("rm -r /var/lib/skep/* /var/lib/data/app && mkdir -p /var/lib/data/app/files")
         .ok();
     home.start_daemon(Daemon::Full);
     lab.wait_for("the node is down", WAIT_LIMIT, || {
@@ -426,20 +450,17 @@ fn a_restored_cluster_finds_the_data_that_has_moved_since_its_backup() {
         "restore /root/backup --passphrase-file /root/key --yes",
     )
     .ok();
-    count_at_start(&lab, 3);
 
-    let remedy = format!("volume kept use {}", kept_copy(&lab, "rasp3", "recovery"));
-    assert!(
-        skep(&lab, "status")
-            .stdout
-            .contains("app_rows may have old data")
-    );
-    let newest = count_on(lab.host(3));
+    // The primary of the restored state no longer has the files, so no task starts with old data.
+    let newest = wait_for_snapshot(&lab, "rasp3", "former primary", "unknown");
+    wait_for_problem(&lab, "is missing on rasp2");
+    count_at_start(&lab, 2);
 
-    skep(&lab, &format!("{remedy} --yes")).ok();
-    assert!(count_at_start(&lab, 4) >= newest);
+    restore(&lab, &newest);
+    let count = count_in_snapshot(lab.host(3), &newest);
+    assert_eq!(count_at_start(&lab, 3), count);
     assert_eq!(column(&lab, "Home"), "rasp3");
-    assert!(!skep(&lab, "status").stdout.contains("old data"));
+    wait_for_problem(&lab, r#""Problems":[]"#);
 }
 
 #[test]
@@ -453,7 +474,8 @@ fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
 
     skep(&lab, "volume mv app_rows rasp3").ok();
     count_at_start(&lab, 2);
-    lab.host(3).write_file("/var/lib/app/files/later", b"new");
+    lab.host(3)
+        .write_file("/var/lib/data/app/files/later", b"new");
     wait_synced(&lab);
 
     lab.power_off(3);
@@ -463,22 +485,17 @@ fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
         "restore /root/backup --passphrase-file /root/key --yes",
     )
     .ok();
-    count_at_start(&lab, 3);
 
-    let id = kept_copy(&lab, "rasp2", "recovery");
-    assert!(
-        skep(&lab, "status")
-            .stdout
-            .contains("app_rows may have old data")
-    );
+    let newest = wait_for_snapshot(&lab, "rasp2", "former standby", "unknown");
+    wait_for_problem(&lab, "is missing on rasp2");
 
-    skep(&lab, &format!("volume kept use {id} --yes")).ok();
-    count_at_start(&lab, 4);
+    restore(&lab, &newest);
+    assert!(count_at_start(&lab, 3) > 0);
     assert_eq!(
-        lab.host(2).shell("cat /var/lib/app/files/later").ok(),
+        lab.host(2).read_file("/var/lib/data/app/files/later"),
         "new"
     );
-    assert!(!skep(&lab, "status").stdout.contains("old data"));
+    assert!(!skep(&lab, "status").stdout.contains("lacks changes"));
 }
 
 #[test]
@@ -501,7 +518,7 @@ fn a_standby_of_several_volumes_is_deleted_with_the_last_of_them() {
     // The copy now has the only data of the first volume, so skep may ask.
     skep(
         &lab,
-        "volume rm --yes /var/lib/app/files /var/lib/app/settings",
+        "volume rm --yes /var/lib/data/app/files /var/lib/data/app/settings",
     )
     .ok();
     lab.wait_for("no volume is listed", WAIT_LIMIT, || {

@@ -52,9 +52,11 @@ fn ruin_and_undo(lab: &Lab, home: &Host) {
     assert_eq!(in_volume(home, "app_rows", "cat row").trim(), "first");
     assert_eq!(in_volume(home, "app_uploads", "ls").trim(), "schema-1");
     assert!(skep(lab, "service ls").ok().contains("app:1"));
-    lab.host(1)
-        .shell("grep -rq 'ruined by' $(docker info -f '{{.DockerRootDir}}')/volumes")
-        .ok();
+
+    let search = "grep -rq 'ruined by' /var/lib/docker/.skep-copies";
+    lab.wait_for("the ruined data is a snapshot", WAIT_LIMIT, || {
+        lab.host(1).shell(search).is_ok()
+    });
 }
 
 #[test]
@@ -68,7 +70,10 @@ fn an_upgrade_waits_for_its_snapshot_and_is_undone_with_it() {
     let plan = host
         .shell("VERSION=2 skep stack plan -c app.yml app 2>&1")
         .ok();
-    assert!(plan.contains("no restore point for app_rows"), "{plan}");
+    assert!(
+        plan.contains("cannot take a snapshot of app_rows"),
+        "{plan}"
+    );
 
     host.write_file(
         "/root/passphrase",
@@ -90,15 +95,15 @@ fn an_upgrade_waits_for_its_snapshot_and_is_undone_with_it() {
     lab.wait_for("the status says how to go on", WAIT_LIMIT, || {
         skep(&lab, "status")
             .stdout
-            .contains("cannot save a restore point")
+            .contains("cannot take a snapshot")
     });
     in_volume(host, "app_uploads", "test ! -e schema-2");
     assert_eq!(containers(host, "app_web"), running);
 
     skep(&lab, "stack continue app").ok();
     skep(&lab, "stack watch app").ok();
-    let refusal = skep(&lab, "stack rollback --with-data -y app").refused();
-    assert!(refusal.contains("`--point 1` is version 1"), "{refusal}");
+    let refusal = skep(&lab, "stack rollback --with-data --to 3 -y app").refused();
+    assert!(refusal.contains("`--to 1`"), "{refusal}");
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn the_thief_of_a_worker_has_no_key_of_a_site_and_reads_no_later_backup() {
     remove_stolen(&lab);
     assert_ne!(served_key(&lab, owner, 443), stolen_key);
 
-    skep(&lab, "volume restore --node rasp1 --as saved notes").ok();
+    skep(&lab, "snapshot restore --node rasp1 --as saved notes").ok();
     assert_eq!(in_volume(owner, "saved", "cat note"), "saved");
     skep(&lab, "volume rm --forget notes").ok();
 

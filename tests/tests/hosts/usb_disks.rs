@@ -1,6 +1,6 @@
 //! Neither a task nor a copy takes a folder on the card for the disk that belongs there.
 
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, rows, skep, text, wait_running};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep, wait_for_snapshot, wait_running};
 use tests::hosts::Lab;
 
 const MOUNT: &str = "cd /var/lib/data; mkdir -p disk usb; mount --bind disk usb";
@@ -126,8 +126,8 @@ volumes:
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn no_task_stops_for_a_kept_copy_whose_disk_is_not_mounted() {
-    let lab = boot("usb-kept", 2);
+fn no_task_stops_for_a_snapshot_that_is_not_mounted_or_was_deleted() {
+    let lab = boot("usb-snapshot", 2);
     form(&lab, 1);
     let [former, home] = [1, 2].map(|it| lab.host(it));
 
@@ -139,56 +139,29 @@ fn no_task_stops_for_a_kept_copy_whose_disk_is_not_mounted() {
     wait_running(&lab, former, "app_db", 1);
     skep(&lab, "volume mv --yes /var/lib/data/usb/db rasp2").ok();
 
-    let copies = rows(former, &["volume", "kept", "ls"]);
-    let use_copy = format!("volume kept use --yes {}", text(&copies[0], "ID"));
+    let id = wait_for_snapshot(&lab, "rasp1", "former primary", "ancestor");
+    let restore = format!("snapshot restore --yes /var/lib/data/usb/db {id}");
     let running = containers(home, "app_db");
     assert_eq!(running.len(), 1);
 
     former.shell("umount --lazy /var/lib/data/usb").ok();
-    let refusal = skep(&lab, &use_copy).stderr;
-    assert!(refusal.contains("no disk is mounted"), "{refusal}");
+    let refusal = skep(&lab, &restore).refused();
+    assert!(refusal.contains("mount its disk"), "{refusal}");
     assert_eq!(containers(home, "app_db"), running);
 
     former.shell(MOUNT).ok();
-    skep(&lab, &use_copy).ok();
-    lab.wait_for("the task runs with the copy", WAIT_LIMIT, || {
-        containers(former, "app_db").len() == 1
-    });
-}
+    skep(&lab, &restore).ok();
+    let running = containers(former, "app_db");
+    assert_eq!(running.len(), 1);
 
-#[test]
-#[ignore = "needs root and simulated hosts: run deploy/test"]
-fn no_task_stops_for_a_kept_copy_that_was_deleted() {
-    let lab = boot("gone-kept", 2);
-    form(&lab, 1);
-    let [former, home] = [1, 2].map(|it| lab.host(it));
-    // With `docker run`, the node might see a writer, and list what that leaves as another copy.
-    let prune_and_create = format!("{PRUNE}; docker volume create notes");
-
-    for (name, mount, deletion) in [
-        ("rows", "type=volume,src=rows", PRUNE),
-        ("notes", "type=volume,src=notes", &prune_and_create),
-        ("/srv/rows", "type=bind,src=/srv/rows", "rm -r /srv/rows"),
-    ] {
-        former.shell("mkdir -p /srv/rows; touch /srv/rows/row").ok();
-        skep(&lab, "node update --availability pause rasp2").ok();
-        let create =
-            format!("service create --yes --name db --mount {mount},dst=/data box:1 stamps /data");
-        skep(&lab, &create).ok();
-        skep(&lab, "node update --availability active rasp2").ok();
-        skep(&lab, &format!("volume mv --yes {name} rasp2")).ok();
-
-        let copies = rows(former, &["volume", "kept", "ls", name]);
-        let use_copy = format!("volume kept use {}", text(&copies[0], "ID"));
-        let running = containers(home, "db");
-
-        former.shell(deletion).ok();
-        lab.wait_for("the copy is refused", WAIT_LIMIT, || {
-            skep(&lab, &use_copy).stderr.contains("no longer has")
-        });
-        assert_eq!(containers(home, "db"), running);
-        skep(&lab, "service rm db").ok();
-    }
+    former
+        .shell(&format!(
+            "rm -r /var/lib/data/usb/.skep-copies/{id}/volumes/0"
+        ))
+        .ok();
+    let refusal = skep(&lab, &restore).refused();
+    assert!(refusal.contains("the snapshot lacks"), "{refusal}");
+    assert_eq!(containers(former, "app_db"), running);
 }
 
 #[test]
@@ -261,7 +234,6 @@ volumes: {rows: {x-standby: {every: 2s}}}
     home.shell(&format!("{PRUNE}; docker volume create app_rows"))
         .ok();
     wait_for_text(&lab, "volume inspect app_rows", "the home has no volume");
-    assert_eq!(rows(home, &["volume", "kept", "ls"]).len(), 0);
 
     skep(&lab, "volume failover --yes app_rows").ok();
     standby

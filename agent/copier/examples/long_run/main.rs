@@ -14,7 +14,7 @@ mod workload;
 
 use anyhow::{Result, bail};
 use cgroup::Cgroup;
-use copier::{Options, Volume};
+use copier::{Markers, Options, Volume};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -88,8 +88,7 @@ fn options(folder: &Path, max_pause: Duration) -> Options {
         volumes: vec![volume],
         max_pause,
         scratch_folder: folder.to_owned(),
-        inner_volumes: Vec::new(),
-        generation_files: Vec::new(),
+        markers: Markers::default(),
     }
 }
 

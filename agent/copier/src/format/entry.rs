@@ -2,7 +2,7 @@
 
 use super::FormatError;
 use super::block::{self, BLOCKS_MAX};
-use crate::Census;
+use common::volume::lineage::Lineage;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::ffi::OsStr;
@@ -24,40 +24,13 @@ pub struct Point {
     pub time_ms: u64,
 }
 
-/// What the source had recorded on its own disk at a point: the ID of a history in the upper 32
-/// bits, and the number of commits in that history in the lower ones. The default means nothing.
-///
-/// A count alone would not do. If a node runs from an old image for a day and then gets its first
-/// card back, that card has the higher count, but lacks the writes of that day.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Generation(pub(crate) u64);
-
-impl Generation {
-    /// Whether a source at this generation has all commits of the replica.
-    pub fn descends_from(self, of_replica: Generation) -> bool {
-        let is_same_history = self.0 >> u32::BITS == of_replica.0 >> u32::BITS;
-        is_same_history && self >= of_replica
-    }
-
-    /// Returns the generation of the source's next commit. A replica without a generation begins
-    /// the history `new_history`, which must be random.
-    pub fn next(self, of_replica: Generation, new_history: u32) -> Generation {
-        let last = if of_replica == Generation::default() {
-            u64::from(new_history) << u32::BITS
-        } else if self.descends_from(of_replica) {
-            self.0
-        } else {
-            of_replica.0
-        };
-        Generation(last.saturating_add(1))
-    }
-}
-
 /// A point, with the entries from which all its objects can be reached.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub(crate) point: Point,
-    pub(crate) generation: Generation,
+    pub(crate) size_bytes: u64,
+    /// There is one for each root, or none if the sender has no markers.
+    pub(crate) lineages: Vec<Lineage>,
     pub(crate) roots: Vec<Root>,
 }
 
@@ -67,26 +40,11 @@ pub(crate) struct Root {
     /// The name of this entry is that of the volume.
     pub(crate) entry: Entry,
     pub(crate) origin: Origin,
-    pub(crate) census: Census,
-    pub(crate) inner: Vec<InnerVolume>,
-}
-
-/// A folder inside a volume that is a volume too. Its entry has the name of that volume.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct InnerVolume {
-    pub(crate) entry: Entry,
-    pub(crate) census: Census,
 }
 
 impl Root {
-    /// Whether the volume is only empty because its files have become a replica of their own.
-    pub(crate) fn is_split_off(&self) -> bool {
-        self.origin.inode == 0 && self.census.files == 0
-    }
-
-    /// No folder has the inode 0.
-    pub(crate) fn mark_split_off(&mut self) {
-        self.origin.inode = 0;
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entry.content().is_some_and(|it| it.size_bytes == 0)
     }
 
     pub(crate) fn volume_name(&self) -> String {

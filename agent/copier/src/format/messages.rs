@@ -5,7 +5,8 @@
 //! the replica answers only a `Commit`.
 
 use super::block::Hasher;
-use super::entry::{Content, Generation, Manifest, ObjectId, Point, Root};
+use super::entry::{Content, Manifest, ObjectId, Point, Root};
+use common::volume::lineage::Lineage;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -27,7 +28,8 @@ pub(crate) enum Request<'a> {
     /// Makes all changes since the last commit a point. Objects that it cannot reach are deleted.
     Commit {
         time_ms: u64,
-        generation: Generation,
+        size_bytes: u64,
+        lineages: Vec<Lineage>,
         roots: Vec<Root>,
     },
 }

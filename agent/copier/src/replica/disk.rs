@@ -9,6 +9,8 @@ use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::Errno;
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -67,6 +69,15 @@ impl Disk {
         disk.sync("..")?;
         disk.sync(".")?;
         Ok(disk)
+    }
+
+    /// Opens a folder that another copier may have locked.
+    pub(super) fn without_lock(path: &Path) -> Result<Self, ReplicaError> {
+        Ok(Self {
+            path: path.to_owned(),
+            folder: File::open(path).map_err(|it| ReplicaError::disk(path, it))?,
+            observer: Box::new(|_| {}),
+        })
     }
 
     pub(super) fn root(&self) -> &Path {
@@ -185,6 +196,36 @@ impl Disk {
         self.report(DiskOperation::Rename, &path, renamed)
     }
 
+    pub(super) fn link(&self, from: &str, to: &str) -> Result<(), ReplicaError> {
+        let path = self.path(to);
+        let linked = fs::hard_link(self.path(from), &path);
+        self.report(DiskOperation::Create, &path, linked)
+    }
+
+    /// Fills an empty file with the content of another. Holes stay holes.
+    pub(super) fn copy(&self, from: &DiskFile, to: &DiskFile) -> Result<(), ReplicaError> {
+        // On XFS and Btrfs, the two files then share their blocks.
+        if rustix::fs::ioctl_ficlone(&to.file, &from.file).is_ok() {
+            return Ok(());
+        }
+
+        let size_bytes = from.size_bytes()?;
+        let mut buffer = vec![0; BLOCK_BYTES];
+        let mut next_index = 0;
+
+        while let Some(index) = from.next_block_with_data(next_index)? {
+            let offset = block::offset(index);
+            from.read(offset, &mut buffer)?;
+            self.write(
+                to,
+                offset,
+                &buffer[..block::fitting(offset, size_bytes, BLOCK_BYTES)],
+            )?;
+            next_index = index + 1;
+        }
+        self.resize(to, size_bytes)
+    }
+
     /// Removes a file or a whole folder, if it exists. This follows no symlink.
     pub(super) fn remove(&self, name: &str) -> Result<(), ReplicaError> {
         let path = self.path(name);
@@ -222,6 +263,11 @@ impl DiskFile {
         Ok(metadata.len())
     }
 
+    pub(super) fn has_other_links(&self) -> Result<bool, ReplicaError> {
+        let metadata = self.file.metadata().map_err(|it| self.error(it))?;
+        Ok(metadata.nlink() > 1)
+    }
+
     /// Fills the buffer, with zeros beyond the end of the file.
     pub(super) fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<(), ReplicaError> {
         block::read_padded(&self.file, offset, buffer).map_err(|it| self.error(it))
@@ -237,7 +283,7 @@ impl DiskFile {
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {
-    match fs::create_dir(path) {
+    match fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         result => result,
     }

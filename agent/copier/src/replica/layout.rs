@@ -12,6 +12,13 @@ pub(super) const REDO_LOG: &str = "redo";
 pub(crate) const CHECKOUT: &str = "checkout";
 /// The checkout gets this name when the replica ends.
 pub(crate) const PROMOTED: &str = "volumes";
+/// This record has the names of the volumes.
+pub(super) const NAMES: &str = "names";
+/// This record describes the promoted volumes.
+pub(super) const CONTENT: &str = "content";
+/// A snapshot of the replica, and a copy of a shared object, are here until they are complete.
+pub(super) const NEXT_SNAPSHOT: &str = "snapshot.new";
+pub(super) const NEXT_OBJECT: &str = "object.new";
 /// This entry exists for a moment, to test whether the file system accepts its metadata.
 pub(super) const PROBE: &str = "probe";
 

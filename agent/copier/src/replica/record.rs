@@ -11,13 +11,25 @@ use twox_hash::XxHash3_128;
 
 /// Writes a record, and waits until its content is on the disk.
 pub(super) fn write(disk: &Disk, name: &str, value: &impl Serialize) -> Result<(), ReplicaError> {
-    let mut bytes = format::header();
-    rmp_serde::encode::write(&mut bytes, value).map_err(FormatError::Encode)?;
-    bytes.extend(checksum(&bytes).to_le_bytes());
-
+    let bytes = encode(value)?;
     let file = disk.create(name)?;
     disk.write(&file, 0, &bytes)?;
     disk.sync(name)
+}
+
+/// Like [`write`], but a crash leaves the whole record or the previous one.
+pub(super) fn replace(disk: &Disk, name: &str, value: &impl Serialize) -> Result<(), ReplicaError> {
+    let next = format!("{name}.new");
+    write(disk, &next, value)?;
+    disk.rename(&next, name)?;
+    disk.sync(".")
+}
+
+pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, FormatError> {
+    let mut bytes = format::header();
+    rmp_serde::encode::write(&mut bytes, value)?;
+    bytes.extend(checksum(&bytes).to_le_bytes());
+    Ok(bytes)
 }
 
 pub(super) fn read<T: DeserializeOwned>(
@@ -40,7 +52,7 @@ pub(super) fn checksum(bytes: &[u8]) -> u32 {
     XxHash3_128::oneshot(bytes) as u32
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
     let (checked, stored_checksum) = bytes.split_last_chunk().ok_or(FormatError::Checksum)?;
     let (header, value) = checked.split_first_chunk().ok_or(FormatError::Checksum)?;
 

@@ -50,12 +50,13 @@ fn serve(
             }
             Request::Commit {
                 time_ms,
-                generation,
+                size_bytes,
+                lineages: _,
                 roots,
             } => {
                 let mut point = None;
                 for (replica, root) in replicas.iter_mut().zip(roots) {
-                    point = Some(replica.commit(time_ms, generation, vec![root])?);
+                    point = Some(replica.commit(time_ms, size_bytes, Vec::new(), vec![root])?);
                 }
 
                 let point = point.ok_or(FormatError::UnexpectedMessage)?;

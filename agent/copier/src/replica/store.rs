@@ -14,6 +14,7 @@
 use super::disk::{Disk, DiskFile};
 use super::error::ReplicaError;
 use super::redo::{Change, RedoLog};
+use super::sharing;
 use super::{layout, record};
 use crate::format::FormatError;
 use crate::format::block::{self, BLOCK_BYTES, BLOCKS_MAX};
@@ -137,7 +138,9 @@ impl Store {
             return self.disk.remove(&layout::object(id));
         }
 
-        let file = self.stage(id)?;
+        // The sender truncates each file that it has deleted, which is no reason to copy it.
+        self.last_file = None;
+        let file = self.mark_changed(id)?;
         self.staged
             .entry(id)
             .and_modify(|kept| *kept = blocks.min(*kept));
@@ -235,7 +238,7 @@ impl Store {
         self.redo_log.clear(&self.disk)
     }
 
-    /// Marks an object as changed, and returns its file, which it creates for a new object.
+    /// Returns the file of an object that is about to change, and that no snapshot shares.
     fn stage(&mut self, id: ObjectId) -> Result<DiskFile, ReplicaError> {
         if let Some((last_id, file)) = self.last_file.take()
             && last_id == id
@@ -243,6 +246,14 @@ impl Store {
             return Ok(file);
         }
 
+        if self.sizes.contains_key(&id) {
+            sharing::unshare(&self.disk, &layout::object(id))?;
+        }
+        self.mark_changed(id)
+    }
+
+    /// Marks an object as changed, and returns its file, which it creates for a new object.
+    fn mark_changed(&mut self, id: ObjectId) -> Result<DiskFile, ReplicaError> {
         let exists = self.sizes.contains_key(&id) || self.staged.contains_key(&id);
         let old_blocks = block::count(self.committed_size(id));
         self.staged.entry(id).or_insert(old_blocks);

@@ -7,6 +7,7 @@ use crate::format::entry::{
     Content, Device, Entry, Kind, Metadata, ObjectId, Origin, Timestamp, Xattr,
 };
 use crate::format::{self, entry};
+use common::volume::lineage::Branch;
 use serde_bytes::ByteBuf;
 use std::assert_matches;
 use std::fs;
@@ -184,7 +185,8 @@ fn the_files_and_the_replies_match_the_golden_files() {
         let point = Point { number, time_ms: 5 };
         let manifest = Manifest {
             point,
-            generation: Generation(number),
+            size_bytes: 3,
+            lineages: vec![lineage()],
             roots,
         };
         store.commit(manifest, sizes).unwrap();
@@ -227,7 +229,8 @@ impl Script {
     fn commit(self, top: Entry) -> Self {
         self.request(&Request::Commit {
             time_ms: 5,
-            generation: Generation(3),
+            size_bytes: 3,
+            lineages: vec![lineage()],
             roots: vec![root(top)],
         })
     }
@@ -350,15 +353,22 @@ fn encode(entries: &[Entry]) -> Vec<u8> {
     listing
 }
 
+fn lineage() -> Lineage {
+    Lineage {
+        epoch: 1,
+        forgotten: 2,
+        branches: vec![Branch { id: 3, count: 4 }],
+        ends_uncounted: false,
+    }
+}
+
 fn root(entry: Entry) -> Root {
     Root {
         entry,
-        inner: Vec::new(),
         origin: Origin {
             inode: 2,
             created: Timestamp::default(),
         },
-        census: crate::Census::default(),
     }
 }
 

@@ -27,15 +27,10 @@ pub enum SendError {
     EntryTooLarge(PathBuf),
     #[error("{0} has changed while its tasks did not run (stop other programs that write to it)")]
     OtherWriter(PathBuf),
-    #[error("volume {0} has lost most of what its copy has (make a new copy)")]
-    Emptied(String),
-    #[error("volume {0} is not the folder that was copied (mount its disk, or make a new copy)")]
+    #[error("volume {0} is not the folder that was copied")]
     Replaced(String),
-    #[error("volume {0} is in the copy, but not in the group (add it, or make a new copy)")]
-    Omitted(String),
-    /// It has the names of the volumes that the replica still has.
-    #[error("the volumes are older than their copy (use the copy, or make a new one)")]
-    OlderThanReplica(Vec<String>),
+    #[error("volume {0} is older than its copy")]
+    WentBack(String),
     #[error(transparent)]
     Pause(#[from] PauseError),
     #[error("cannot use a temporary file in {path} (free space there, or choose another folder)")]
@@ -67,12 +62,10 @@ impl SendError {
             | Self::TooDeep(_)
             | Self::EntryTooLarge(_)
             | Self::OtherWriter(_)
-            | Self::Emptied(_)
             | Self::Replaced(_)
-            | Self::Omitted(_)
+            | Self::WentBack(_)
             | Self::Pause(_) => false,
             Self::VolumeName(_)
-            | Self::OlderThanReplica(_)
             | Self::Scratch { .. }
             | Self::Random(_)
             | Self::Connection(_)

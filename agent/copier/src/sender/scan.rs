@@ -4,23 +4,20 @@
 //! keeps no list of paths, so its memory depends only on the depth of the folders.
 
 mod files;
-mod inner;
 pub(super) mod reflinks;
 
 use super::error::SendError;
 use super::in_place;
 use super::mirror::{Mirror, Output};
-use super::source::{self, Source, Volume};
-use super::stamp::{Stamp, State};
-use crate::Recount;
-use crate::census::SCRATCH_FILE;
+use super::source::{self, Source};
+use super::stamp::{self, Stamp, State};
 use crate::format::block::{self, BLOCK_BYTES};
 use crate::format::entry::{Content, DEPTH_MAX, Device, Entry, Kind, Metadata};
 use crate::format::entry::{PERMISSION_BITS, Root, Timestamp, Xattr};
 use crate::format::{self, FormatError};
 use crate::pause::PauseError;
 use crate::xattrs;
-use inner::InnerCount;
+use common::volume::lineage::Lineage;
 use reflinks::Reflink;
 use rustix::fs::{Dir, FileType, Statx};
 use rustix::io::Errno;
@@ -53,15 +50,18 @@ pub(super) enum Pass {
     },
     /// Reads all files that are not clean. The writers have ended.
     Stopped,
+    /// Reads all files of a snapshot. Their content never changes, but their ctime does whenever
+    /// another snapshot begins or ceases to share them.
+    Snapshot,
 }
 
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) roots: Vec<Root>,
-    /// The name of a volume that has lost most of what the replica has.
-    pub(super) emptied: Option<String>,
     /// For each volume, a sum of all stamps, which changes if any entry does.
     pub(super) fingerprints: Vec<u64>,
+    /// For each volume, its state after a complete scan in a pause.
+    pub(super) lineages: Vec<Lineage>,
     /// For each volume, its part of `dirty_bytes`.
     pub(super) dirty_bytes_by_volume: Vec<u64>,
     /// Whether the scan has left out a file that is not clean.
@@ -98,10 +98,8 @@ pub(super) struct Scan<'a> {
     /// The path of the current entry. It is never opened.
     path: PathBuf,
     depth: usize,
-    /// These three describe the current volume so far.
+    /// That of the current volume so far.
     fingerprint: u64,
-    recount: Recount,
-    inner: Vec<InnerCount>,
 }
 
 /// A name in an open folder.
@@ -131,18 +129,10 @@ impl<'a> Scan<'a> {
             path: PathBuf::new(),
             depth: 0,
             fingerprint: 0,
-            recount: Recount::default(),
-            inner: Vec::new(),
         }
     }
 
-    /// `previous` are the volumes of the replica's point.
-    pub(super) fn run(
-        mut self,
-        sources: &[Source<'_>],
-        inner_volumes: &[Volume],
-        previous: &[Root],
-    ) -> Result<Summary, SendError> {
+    pub(super) fn run(mut self, sources: &[Source<'_>]) -> Result<Summary, SendError> {
         self.mirror.start_scan();
 
         let makes_files_clean = matches!(self.pass, Pass::Check | Pass::Copy);
@@ -155,27 +145,10 @@ impl<'a> Scan<'a> {
         }
 
         for source in sources {
-            let root = previous
-                .iter()
-                .find(|it| *it.entry.name == source.name.as_bytes());
-            self.recount = Recount::after(root.map(|it| it.census).unwrap_or_default());
-
-            self.inner = inner_volumes
-                .iter()
-                .filter(|it| it.path.starts_with(&source.volume.path))
-                .map(|it| InnerCount::after(root, it))
-                .collect();
-
             let dirty_bytes_before = self.summary.dirty_bytes;
             self.scan_volume(source)?;
             let dirty_bytes = self.summary.dirty_bytes - dirty_bytes_before;
             self.summary.dirty_bytes_by_volume.push(dirty_bytes);
-
-            if self.recount.shows_loss() {
-                self.summary.emptied = Some(source.volume.name.clone());
-            } else if let Some(name) = self.inner.iter().find_map(InnerCount::loss) {
-                self.summary.emptied = Some(name);
-            }
         }
         Ok(self.summary)
     }
@@ -203,8 +176,6 @@ impl<'a> Scan<'a> {
         self.summary.roots.push(Root {
             entry,
             origin: source.origin(),
-            census: self.recount.census(),
-            inner: self.inner.iter().filter_map(InnerCount::found).collect(),
         });
         Ok(())
     }
@@ -233,7 +204,9 @@ impl<'a> Scan<'a> {
 
         let stamp = Stamp::of(&status, &self.mirror.hasher);
         if self.depth > 0 || source.file.is_none() {
-            self.fingerprint = self.fingerprint.wrapping_add(stamp.0);
+            self.fingerprint = self
+                .fingerprint
+                .wrapping_add(stamp::fingerprint(&status, self.depth == 0));
         }
 
         let Some(mut xattrs) = self.read_xattrs(found, stamp)? else {
@@ -251,11 +224,8 @@ impl<'a> Scan<'a> {
         let Some(kind) = self.scan_content(found, stamp)? else {
             return Ok(None);
         };
-        if self.depth > 0 {
-            count(&mut self.recount, name.as_bytes(), &status);
-        }
 
-        let entry = Entry {
+        Ok(Some(Entry {
             name: ByteBuf::from(name.as_bytes()),
             kind,
             metadata: Metadata {
@@ -265,11 +235,7 @@ impl<'a> Scan<'a> {
                 modified: source::timestamp(&status.stx_mtime),
                 xattrs,
             },
-        };
-        for inner in &mut self.inner {
-            inner.add(&self.path, &entry, &status);
-        }
-        Ok(Some(entry))
+        }))
     }
 
     fn read_xattrs(
@@ -443,21 +409,7 @@ impl Pass {
     fn allows_writers(self) -> bool {
         match self {
             Self::List | Self::Check | Self::Copy => true,
-            Self::Paused { .. } | Self::Stopped => false,
+            Self::Paused { .. } | Self::Stopped | Self::Snapshot => false,
         }
-    }
-}
-
-fn count(recount: &mut Recount, name: &[u8], status: &Statx) {
-    if name == SCRATCH_FILE {
-        return;
-    }
-
-    let times = source::times(status);
-
-    if source::file_type(status) == FileType::Directory {
-        recount.add_folder(times.created_nanos);
-    } else {
-        recount.add_file(files::stored_bytes(status), times);
     }
 }

@@ -5,7 +5,6 @@
 //! reading only once it is certain to be a regular one.
 
 use super::error::SendError;
-use crate::FileTimes;
 use crate::format::entry::{Origin, Timestamp};
 use crate::xattrs;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, ResolveFlags};
@@ -39,23 +38,23 @@ pub struct Volume {
 }
 
 /// A volume that is open for one scan. Keeping it open for longer would hide an unmount.
-pub(super) struct Source<'a> {
-    pub(super) volume: &'a Volume,
+pub(crate) struct Source<'a> {
+    pub(crate) volume: &'a Volume,
     /// The name of its folder in the replica.
-    pub(super) name: String,
-    pub(super) folder: OwnedFd,
+    pub(crate) name: String,
+    pub(crate) folder: OwnedFd,
     /// If this is set, the volume is only the file with this name in the folder.
-    pub(super) file: Option<&'a OsStr>,
-    pub(super) status: Statx,
-    pub(super) has_reliable_stamps: bool,
-    pub(super) may_have_reflinks: bool,
-    pub(super) index: u32,
+    pub(crate) file: Option<&'a OsStr>,
+    pub(crate) status: Statx,
+    pub(crate) has_reliable_stamps: bool,
+    pub(crate) may_have_reflinks: bool,
+    pub(crate) index: u32,
 }
 
 /// Identifies a file or a folder across renames.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Inode {
-    pub(super) volume: u32,
+pub(crate) struct Inode {
+    pub(crate) volume: u32,
     number: u64,
     /// With a part of the creation time, a new file that reuses a number gets a new object, which
     /// the replica writes only once. Correctness does not depend on it.
@@ -63,7 +62,7 @@ pub(super) struct Inode {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn open_all(volumes: &'a [Volume]) -> Result<Vec<Self>, SendError> {
+    pub(crate) fn open_all(volumes: &'a [Volume]) -> Result<Vec<Self>, SendError> {
         let mut sources = Vec::new();
         for (index, volume) in (0..).zip(volumes) {
             let source = Self::open(volume, index).map_err(|error| match error {
@@ -106,14 +105,14 @@ impl<'a> Source<'a> {
         })
     }
 
-    pub(super) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> Origin {
         Origin {
             inode: self.status.stx_ino,
             created: created(&self.status),
         }
     }
 
-    pub(super) fn inode(&self, status: &Statx) -> Inode {
+    pub(crate) fn inode(&self, status: &Statx) -> Inode {
         let created = created(status);
         Inode {
             volume: self.index,
@@ -123,14 +122,14 @@ impl<'a> Source<'a> {
     }
 
     /// Whether the file is on the volume's own mount. Only there are inode numbers unique.
-    pub(super) fn contains(&self, status: &Statx) -> bool {
+    pub(crate) fn contains(&self, status: &Statx) -> bool {
         status.stx_mnt_id == self.status.stx_mnt_id
             && status.stx_dev_major == self.status.stx_dev_major
             && status.stx_dev_minor == self.status.stx_dev_minor
     }
 
     /// Returns the status of a path that the replica has sent, if that is within the volume.
-    pub(super) fn find(&self, path: &[u8]) -> Option<Statx> {
+    pub(crate) fn find(&self, path: &[u8]) -> Option<Statx> {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
         let file = rustix::fs::openat2(&self.folder, path, flags, Mode::empty(), resolve).ok()?;
@@ -139,7 +138,7 @@ impl<'a> Source<'a> {
 }
 
 impl Volume {
-    pub(super) fn error(&self, error: Errno) -> SendError {
+    pub(crate) fn error(&self, error: Errno) -> SendError {
         SendError::Source {
             path: self.path.clone(),
             source: error.into(),
@@ -147,21 +146,21 @@ impl Volume {
     }
 }
 
-pub(super) fn status_at(folder: BorrowedFd<'_>, name: &OsStr) -> Result<Statx, Errno> {
+pub(crate) fn status_at(folder: BorrowedFd<'_>, name: &OsStr) -> Result<Statx, Errno> {
     let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT | AtFlags::EMPTY_PATH;
     let fields = StatxFlags::BASIC_STATS | StatxFlags::BTIME | StatxFlags::MNT_ID;
     rustix::fs::statx(folder, name, flags, fields)
 }
 
-pub(super) fn status_of(file: BorrowedFd<'_>) -> Result<Statx, Errno> {
+pub(crate) fn status_of(file: BorrowedFd<'_>) -> Result<Statx, Errno> {
     status_at(file, OsStr::new(""))
 }
 
-pub(super) fn file_type(status: &Statx) -> FileType {
+pub(crate) fn file_type(status: &Statx) -> FileType {
     FileType::from_raw_mode(status.stx_mode.into())
 }
 
-pub(super) fn timestamp(time: &StatxTimestamp) -> Timestamp {
+pub(crate) fn timestamp(time: &StatxTimestamp) -> Timestamp {
     Timestamp {
         seconds: time.tv_sec,
         nanoseconds: time.tv_nsec,
@@ -170,7 +169,7 @@ pub(super) fn timestamp(time: &StatxTimestamp) -> Timestamp {
 
 /// Opens the regular file or the folder that had the status `listed`. If the name now belongs to
 /// another inode, that counts as a missing file.
-pub(super) fn open_listed(
+pub(crate) fn open_listed(
     folder: BorrowedFd<'_>,
     name: &OsStr,
     listed: &Statx,
@@ -200,28 +199,11 @@ pub(super) fn open_listed(
 
 /// Takes the result of a flush. A disk that has turned read-only refuses that, but its files no
 /// longer change, and need their copy more than ever.
-pub(super) fn unless_read_only(flushed: Result<(), Errno>) -> Result<(), Errno> {
+pub(crate) fn unless_read_only(flushed: Result<(), Errno>) -> Result<(), Errno> {
     match flushed {
         Err(Errno::ROFS) => Ok(()),
         other => other,
     }
-}
-
-pub(super) fn times(status: &Statx) -> FileTimes {
-    FileTimes {
-        created_nanos: nanos(created(status)),
-        modified_nanos: nanos(timestamp(&status.stx_mtime)),
-    }
-}
-
-fn nanos(time: Timestamp) -> i64 {
-    let Timestamp {
-        seconds,
-        nanoseconds,
-    } = time;
-    seconds
-        .saturating_mul(1_000_000_000)
-        .saturating_add(nanoseconds.into())
 }
 
 fn created(status: &Statx) -> Timestamp {
@@ -229,4 +211,9 @@ fn created(status: &Statx) -> Timestamp {
         return Timestamp::default();
     }
     timestamp(&status.stx_btime)
+}
+
+/// Returns the size of a file without its holes, which cost no time.
+pub(crate) fn stored_bytes(status: &Statx) -> u64 {
+    status.stx_size.min(status.stx_blocks.saturating_mul(512))
 }

@@ -14,6 +14,7 @@ use crate::format::block::Hasher;
 use rustix::fs::Statx;
 use rustix::time::{ClockId, Timespec};
 use std::time::Duration;
+use twox_hash::XxHash3_128;
 
 /// This is twice the longest tick of Linux.
 const TICK: Duration = Duration::from_millis(20);
@@ -40,6 +41,19 @@ impl Stamp {
     pub(super) fn of(status: &Statx, hasher: &Hasher) -> Self {
         Self(hasher.hash(parts(status).as_flattened()) as u64)
     }
+}
+
+/// Like a stamp, but the same in each process. The top folder of a volume may be renamed, which
+/// changes only its ctime.
+pub(crate) fn fingerprint(status: &Statx, is_top_folder: bool) -> u64 {
+    let all = parts(status);
+    let [before_ctime @ .., _, _] = &all;
+    let hashed = if is_top_folder {
+        &before_ctime[..]
+    } else {
+        &all[..]
+    };
+    XxHash3_128::oneshot(hashed.as_flattened()) as u64
 }
 
 pub(super) fn parts(status: &Statx) -> [[u8; 8]; 6] {

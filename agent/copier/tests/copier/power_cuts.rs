@@ -2,7 +2,8 @@
 //!
 //! The replica is on ext4 in an image. The image has only what ext4 has written to its device, so a
 //! copy of it is the disk after a power cut. The test mounts that copy and recovers it. It must
-//! contain a whole point, and none older than the last one that the replica has confirmed.
+//! contain a whole point, and none older than the last one that the replica has confirmed. A
+//! snapshot of the first point shares its files, and must stay as it is.
 
 use crate::support::mount::Mount;
 use crate::support::snapshot::Snapshot;
@@ -140,6 +141,11 @@ impl Cutter {
     fn confirm(&self) {
         self.history.lock().unwrap().confirmed += 1;
         self.cut_power(DiskOperation::Sync);
+
+        let snapshot = self.mounted.join("snapshot");
+        if !snapshot.exists() {
+            Replica::keep_as(&self.mounted.join("replica"), &snapshot, 0).unwrap();
+        }
     }
 
     fn cut_power(&self, operation: DiskOperation) {
@@ -166,6 +172,11 @@ impl Cutter {
             Replica::open(&folder)
         };
         history.check(&folder, opened);
+
+        let snapshot = mount.path.join("snapshot");
+        if history.confirmed > 1 || snapshot.exists() {
+            Snapshot::of_replica(&snapshot).assert_equals(&history.points[0]);
+        }
     }
 
     fn write_early(&self) {

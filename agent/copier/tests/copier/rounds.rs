@@ -35,7 +35,7 @@ fn an_idle_group_causes_no_pause_no_read_and_no_write() {
 
     assert_matches!(report.outcome, Outcome::Unchanged(_));
     assert_eq!(report.file_count, 1);
-    assert_eq!(report.pauses, []);
+    assert!(report.pauses.is_empty());
     assert_eq!(report.read_bytes, 0);
     assert_eq!(report.sent_bytes, 0);
     // The test's own checkout may be removed late.

@@ -5,7 +5,7 @@ pub(crate) mod mount;
 pub(crate) mod snapshot;
 pub(crate) mod workload;
 
-use copier::{Options, Outcome, Pause, PauseError, Replica, ReplicaError};
+use copier::{MarkedVolume, Markers, Options, Outcome, Pause, PauseError, Replica, ReplicaError};
 use copier::{Report, SendError, Sender, Volume};
 use rustix::fs::FallocateFlags;
 use rustix::time::{ClockId, clock_gettime};
@@ -22,7 +22,6 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 pub(crate) const BLOCK: usize = 16 << 10;
-pub(crate) const GENERATION_FILE: &str = "copies/generation";
 /// No test depends on this time. It only ends one that would hang.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(120);
 
@@ -70,11 +69,24 @@ impl Group {
                 volumes: vec![volume("a"), volume("b")],
                 max_pause: WAIT_LIMIT,
                 scratch_folder: folder.path().to_owned(),
-                inner_volumes: Vec::new(),
-                generation_files: Vec::new(),
+                markers: Markers::default(),
             },
             replica: folder.path().join("replica"),
             folder,
+        }
+    }
+
+    /// The sender counts its commits in a marker for each volume.
+    pub(crate) fn with_markers() -> Self {
+        let mut group = Self::new();
+        group.options.markers.files = ["a", "b"].map(|it| group.marked(it).marker).to_vec();
+        group
+    }
+
+    pub(crate) fn marked(&self, volume: &str) -> MarkedVolume {
+        MarkedVolume {
+            path: self.path(volume),
+            marker: self.outside("markers").join(volume),
         }
     }
 
@@ -117,8 +129,15 @@ impl Group {
 
     /// Returns what the replica has while no sender is connected.
     pub(crate) fn stored(&self) -> Snapshot {
-        let replica = Replica::open(&self.replica).unwrap();
-        Snapshot::of(&replica.checkout().unwrap())
+        Snapshot::of_replica(&self.replica)
+    }
+
+    /// Syncs with a connection of its own.
+    #[track_caller]
+    pub(crate) fn copy(&self) {
+        let mut link = self.connect();
+        link.sync(self);
+        link.close().unwrap();
     }
 
     pub(crate) fn connect(&self) -> Link {

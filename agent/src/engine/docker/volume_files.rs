@@ -8,6 +8,7 @@ use crate::engine::mount_points::has_data;
 use crate::engine::{EngineError, EngineResult};
 use bollard::errors::Error;
 use bollard::models::{ContainerStateStatusEnum, ContainerSummary, VolumeCreateRequest};
+use bollard::models::{ContainerSummaryStateEnum, MountPoint};
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use common::NodeId;
 use common::time::millis;
@@ -27,6 +28,16 @@ pub(crate) struct Writer {
     pub(crate) started_at: String,
     /// It is `None` if the container has ended.
     pub(crate) pid: Option<u32>,
+}
+
+/// A container that mounts some files, in whichever state it is.
+#[derive(Debug)]
+pub(crate) struct MountingContainer {
+    pub(crate) name: String,
+    pub(crate) is_running: bool,
+    pub(crate) is_task: bool,
+    /// It has the files as a named volume.
+    pub(crate) has_named_volume: bool,
 }
 
 impl Docker {
@@ -143,6 +154,50 @@ impl Docker {
             });
         }
         Ok(writers)
+    }
+
+    /// Returns the containers with any mount at or below one of the paths.
+    pub(crate) async fn containers_using(
+        &self,
+        paths: &[PathBuf],
+    ) -> EngineResult<Vec<MountingContainer>> {
+        let client = self.client().await?;
+        let all = ListContainersOptionsBuilder::new().all(true).build();
+        let containers = self.quickly(client.list_containers(Some(all))).await?;
+        let bound = self.bound_folders().await?;
+
+        let is_inside = |mount: &&MountPoint| {
+            let source = PathBuf::from(mount.source.as_deref().unwrap_or_default());
+            let folder = bound.get(&source).unwrap_or(&source);
+            paths.iter().any(|it| folder.starts_with(it))
+        };
+
+        let mut users = Vec::new();
+        for container in &containers {
+            let mounts = Vec::from_iter(container.mounts.iter().flatten().filter(is_inside));
+            if mounts.is_empty() {
+                continue;
+            }
+
+            use ContainerSummaryStateEnum::{CREATED, DEAD, EXITED};
+            users.push(MountingContainer {
+                name: name_of(container).to_owned(),
+                is_running: !matches!(container.state, Some(CREATED | EXITED | DEAD)),
+                is_task: container
+                    .labels
+                    .as_ref()
+                    .is_some_and(|it| it.contains_key(TASK_LABEL)),
+                has_named_volume: mounts.iter().any(|it| it.name.is_some()),
+            });
+        }
+        Ok(users)
+    }
+
+    /// Fails if the container has started meanwhile.
+    pub(crate) async fn remove_stopped_container(&self, name: &str) -> EngineResult<()> {
+        let client = self.client().await?;
+        let removed = async { unless_missing(client.remove_container(name, None).await) };
+        self.quickly(Box::pin(removed)).await.map(drop)
     }
 
     /// Returns the paths on the node that any container may write to, also one that is stopped.

@@ -40,8 +40,8 @@ pub(in crate::replication) async fn copy_locally(
     let setup = Setup {
         volumes: copies.iter().map(volume).collect(),
         scratch_folder: context.data_dir.clone(),
-        inner_volumes: Vec::new(),
-        generation_files: Vec::new(),
+        markers: Vec::new(),
+        run: 0,
         run_dir: context.run_dir.clone(),
     };
 
@@ -83,6 +83,7 @@ async fn sync(
     let rules = copies.iter().map(|it| it.in_place).collect();
     let request = || ToProcess::Sync {
         time_ms: runtime::clock::wall().0,
+        epoch: 0,
         max_pause,
     };
 
@@ -127,10 +128,7 @@ async fn sync(
                     needed_pause,
                 }));
             }
-            FromProcess::Loss(_) => {
-                unreachable!("a new copy has no data that the volumes could lack")
-            }
-            FromProcess::Failure(text) => {
+            FromProcess::Failure(text) | FromProcess::Diverged(text) => {
                 return Err(SourceError::Reading(text));
             }
         }

@@ -8,7 +8,7 @@ use crate::engine::docker::Writer;
 use crate::engine::mount_namespace::in_host_namespace;
 use crate::replication::{describe, name_in_copy};
 use agent_core::usage::CgroupPath;
-use common::volume::replication::{CopyProgress, Loss};
+use common::volume::replication::CopyProgress;
 use copier::{CgroupFreezer, Options, Outcome, Pause, PauseError, Progress, SendError, Sender};
 use runtime::child_process::json_line;
 use std::fs::{self, File};
@@ -99,13 +99,18 @@ fn run() -> io::Result<()> {
     while let Some(instruction) = agent.receive()? {
         let on_progress = report_progress(agent.messages.get_ref().try_clone()?);
         let synced = match instruction {
-            ToProcess::Sync { time_ms, max_pause } => {
+            ToProcess::Sync {
+                time_ms,
+                epoch,
+                max_pause,
+            } => {
                 let mut pause = FreezeWriters {
                     agent: &mut agent,
                     run_dir: &setup.run_dir,
                     pause: None,
                 };
                 sender.set_max_pause(max_pause);
+                sender.set_epoch(epoch);
                 sender.sync(&mut pause, time_ms, on_progress)
             }
             ToProcess::SyncStopped { time_ms } => sender.sync_stopped(time_ms, on_progress),
@@ -151,13 +156,13 @@ fn connect(setup: &Setup, content: UnixStream) -> Result<Sender<UnixStream>, Sen
     };
     let options = Options {
         volumes: setup.volumes.iter().enumerate().map(volume).collect(),
-        inner_volumes: (setup.volumes.len()..)
-            .zip(&setup.inner_volumes)
-            .map(volume)
-            .collect(),
         max_pause: Duration::ZERO,
         scratch_folder: setup.scratch_folder.clone(),
-        generation_files: setup.generation_files.clone(),
+        markers: copier::Markers {
+            files: setup.markers.clone(),
+            run: setup.run,
+            epoch: 0,
+        },
     };
     Sender::connect(content, options)
 }
@@ -183,28 +188,16 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
 }
 
 fn failure(error: &SendError, setup: &Setup) -> FromProcess {
-    let has_gone_back = matches!(error, SendError::OlderThanReplica(_));
-    let is_lost = |position: usize| {
-        if let SendError::Emptied(name) | SendError::Replaced(name) | SendError::Omitted(name) =
-            error
-        {
-            return name_in_copy(position) == *name;
-        }
-        let name = name_in_copy(position);
-        matches!(error, SendError::OlderThanReplica(names) if names.contains(&name))
+    let (name, cause) = match error {
+        SendError::Replaced(name) => (name, "is another folder than the one that was synced"),
+        SendError::WentBack(name) => (name, "has gone back in time, as with an old disk image"),
+        _ => return FromProcess::Failure(describe(error)),
     };
 
-    let volumes = setup.volumes.iter().chain(&setup.inner_volumes);
-    let lost = volumes.enumerate().filter(|(it, _)| is_lost(*it));
-    let loss = Loss {
-        volumes: lost.map(|(_, it)| it.name.clone()).collect(),
-        has_gone_back,
-    };
-
-    if loss.volumes.is_empty() {
-        FromProcess::Failure(describe(error))
-    } else {
-        FromProcess::Loss(loss)
+    let position = (0..setup.volumes.len()).find(|it| name_in_copy(*it) == *name);
+    match position.map(|it| &setup.volumes[it].name) {
+        Some(volume) => FromProcess::Diverged(format!("{} {cause}", volume.describe())),
+        None => FromProcess::Failure(describe(error)),
     }
 }
 

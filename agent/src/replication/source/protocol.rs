@@ -2,7 +2,7 @@
 
 use crate::engine::docker::Writer;
 use common::volume::VolumeName;
-use common::volume::replication::{CopyProgress, Loss};
+use common::volume::replication::CopyProgress;
 use copier::InPlace;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -16,6 +16,7 @@ pub(super) enum ToProcess {
     Stage(Vec<InPlace>),
     Sync {
         time_ms: u64,
+        epoch: u64,
         max_pause: Duration,
     },
     SyncStopped {
@@ -28,9 +29,10 @@ pub(super) enum ToProcess {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Setup {
     pub(super) volumes: Vec<SourceVolume>,
-    pub(super) inner_volumes: Vec<SourceVolume>,
     pub(super) scratch_folder: PathBuf,
-    pub(super) generation_files: Vec<PathBuf>,
+    /// There is one for each volume, or none at all for a backup.
+    pub(super) markers: Vec<PathBuf>,
+    pub(super) run: u64,
     pub(super) run_dir: PathBuf,
 }
 
@@ -54,6 +56,6 @@ pub(super) enum FromProcess {
         needed_pause: Option<Duration>,
     },
     Failure(String),
-    /// Like a failure, but the copy has data that the volumes have lost.
-    Loss(Loss),
+    /// Like a failure, but the volumes don't descend from the copy.
+    Diverged(String),
 }

@@ -36,6 +36,7 @@ pub(super) enum Event {
 }
 
 pub(super) struct Link {
+    pub(super) source: common::NodeId,
     to_source: mpsc::Sender<v1::ToVolumeSource>,
     /// Dropping this ends the task, and with it the thread.
     events: mpsc::Receiver<Event>,
@@ -73,6 +74,7 @@ impl Link {
         scope.spawn_until_cancelled("volume link", OnFailure::Log, Box::pin(forwarding));
 
         Ok(Link {
+            source: order.source,
             to_source,
             events,
             received: std::sync::Mutex::new(Box::pin(received)),
@@ -164,10 +166,7 @@ async fn follow_source(
             Some(Of::Synced(synced)) => Event::Synced(synced),
             Some(Of::SyncNow(v1::SyncNow {})) => Event::SyncNow,
             Some(Of::Failure(text)) => Event::Failed(TargetError::Source(text)),
-            Some(Of::Loss(loss)) => Event::Failed(match loss.try_into() {
-                Ok(loss) => TargetError::Loss(loss),
-                Err(error) => TargetError::Source(error.to_string()),
-            }),
+            Some(Of::Diverged(text)) => Event::Failed(TargetError::Diverged(text)),
             None => continue,
         };
         drop(to_target.send(event).await);

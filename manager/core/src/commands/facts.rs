@@ -6,7 +6,6 @@
 use super::{Decided, Undecided};
 use crate::requests::RequestError;
 use crate::requests::image_versions::RegistryAnswers;
-use crate::requests::kept_copies::Place;
 use crate::state::change::Change;
 use common::cluster::CertificateAuthority;
 use common::cluster::alert::{Receiver, ReceiverKind};
@@ -37,8 +36,6 @@ pub enum Question {
     },
     /// The containers on these nodes that write to data, and aren't tasks.
     Writers(BTreeSet<NodeId>),
-    /// Whether a node can use a path.
-    Place(Place),
     /// Has a node create a volume, unless it exists.
     CreateVolume {
         node: NodeId,
@@ -70,7 +67,6 @@ pub struct Facts {
     pub compose_projects: BTreeMap<NodeId, Result<Option<ComposeProject>, String>>,
     /// A node that hasn't answered has none. It checks again before it starts a task.
     pub writers: BTreeMap<NodeId, Vec<RunningWriter>>,
-    pub places: BTreeMap<Place, Result<(), String>>,
     pub created_volume: Option<Result<(), String>>,
     pub has_awaited_reconnect: bool,
     pub has_awaited_last_tasks: bool,
@@ -123,10 +119,6 @@ impl Facts {
 
         let known = nodes.is_empty().then_some(&self.writers);
         or_ask(known, || Question::Writers(nodes))
-    }
-
-    pub(super) fn place(&self, place: &Place) -> Decided<&Result<(), String>> {
-        or_ask(self.places.get(place), || Question::Place(place.clone()))
     }
 
     pub(super) fn created_volume(

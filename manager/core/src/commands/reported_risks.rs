@@ -2,8 +2,7 @@
 //! doesn't show: other containers on the same data, and data that has moved to another path.
 
 use super::{Context, Decided, describe};
-use crate::requests::kept_copies::Place;
-use crate::requests::risks::{self, Risk};
+use crate::requests::risks::{self};
 use crate::requests::stacks::TakeoverPlan;
 use crate::requests::writers::{Request, SecondWriter};
 use crate::state::change::Change;
@@ -62,7 +61,12 @@ impl<'a> SpecChanges<'a> {
             findings.risks.extend_from_slice(&takeover.description);
             findings.details.extend_from_slice(&takeover.details);
         }
-        let of_paths = moved_paths(context, request)?;
+        let declared = self
+            .declared
+            .iter()
+            .filter_map(|it| after.service_named(it.as_str()));
+        let specs = Vec::from_iter(declared.map(|it| it.spec.clone()));
+        let of_paths = risks::of_moved_image_volumes(state, context.view.reported, &specs);
         findings.risks.extend(describe(&of_paths));
 
         for writer in writers {
@@ -90,28 +94,4 @@ impl<'a> SpecChanges<'a> {
         }
         Ok(request.second_writers(&containers))
     }
-}
-
-/// Finds data that isn't where a service expects it, because its image or its folder has changed.
-fn moved_paths(context: Context<'_>, request: Request<'_>) -> Decided<Vec<Risk>> {
-    let Request { before, after, .. } = request;
-    let declared = request.declared.iter();
-    let services = Vec::from_iter(declared.filter_map(|it| after.service_named(it.as_str())));
-
-    let specs = Vec::from_iter(services.iter().map(|it| it.spec.clone()));
-    let mut found = risks::of_moved_image_volumes(before, context.view.reported, &specs);
-
-    for service in services {
-        for suspect in risks::of_renamed_folders(before, after, service) {
-            let old_place = Place {
-                node: suspect.node,
-                path: suspect.old_path,
-                must_exist: true,
-            };
-            if context.facts.place(&old_place)?.is_err() {
-                found.push(suspect.risk);
-            }
-        }
-    }
-    Ok(found)
 }

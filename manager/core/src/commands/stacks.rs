@@ -5,11 +5,10 @@
 
 use super::images::resolve_specs;
 use super::reported_risks::{Findings, SpecChanges};
-use super::{Context, Decided, Decision, volumes};
+use super::{Context, Decided, Decision};
 use crate::requests::stacks::{self, StackPlan, TakeoverPlan};
 use crate::requests::{RequestError, git};
 use crate::state::change::Change;
-use crate::state::restore_points::PointCopy;
 use crate::state::{State, lookup};
 use crate::status::{ClusterView, changed_volume_locations, deployment};
 use common::command::{Reply, StackRequest};
@@ -101,18 +100,12 @@ pub(super) fn roll_back(
 pub(super) fn roll_back_with_data(
     context: Context<'_>,
     stack: &Name,
-    point: Option<u32>,
+    version: Option<u32>,
     ids: &mut IdGen,
 ) -> Decided {
     let view = context.view;
     let (rollback, risks) =
-        view.with_draft(|it| stacks::roll_back_with_data(it, stack, point, ids))?;
-
-    for part in &stacks::find_point(view.state, stack, point)?.parts {
-        if let PointCopy::Kept(id) = part.copy {
-            volumes::check_disks_of_copy(context, &id.to_string())?;
-        }
-    }
+        view.with_draft(|it| stacks::roll_back_with_data(it, stack, version, ids))?;
 
     let mut decision = start_rollback(context, stack, rollback)?;
     decision.risks = risks;

@@ -1,7 +1,7 @@
 //! The commands that create, restore and remove volumes.
 
 use super::{Context, Decided, Decision, describe};
-use crate::requests::{RequestError, backups, kept_copies, replications, volumes};
+use crate::requests::{RequestError, replications, snapshots, volumes};
 use crate::state::{State, lookup};
 use common::command::{NewVolume, Risks, VolumeRemoval, VolumeRestore};
 use common::container::VolumeMount;
@@ -47,32 +47,20 @@ pub(super) fn restore(context: Context<'_>, given: &VolumeRestore, ids: &mut IdG
     };
 
     let view = context.view;
-    let proposal = view.with_draft(|it| backups::restore(it, &restore, ids))?;
+    let proposal = view.with_draft(|it| snapshots::restore(it, &restore, ids))?;
     Ok(proposal.into())
 }
 
-pub(super) fn remove(state: &State, removal: &VolumeRemoval) -> Decided {
-    let changes = volumes::remove(state, removal)?;
+pub(super) fn remove(context: Context<'_>, removal: &VolumeRemoval) -> Decided {
+    let view = context.view;
+    let changes = volumes::remove(view.state, removal)?;
+    let risks = view.with_draft(|it| volumes::risks_of_removal(it, removal, &changes));
 
     Ok(Decision {
-        risks: describe(&volumes::risks_of_removal(state, removal, &changes)),
+        risks: describe(&risks),
         changes,
         ..Decision::default()
     })
-}
-
-/// Refuses a kept copy that is gone, or on a disk that isn't mounted, before any task stops for it.
-pub(super) fn check_disks_of_copy(context: Context<'_>, id: &str) -> Decided<()> {
-    let state = context.view.state;
-
-    // The request itself says what to do about a node that is down.
-    let mut places = kept_copies::places(state, id)?;
-    places.retain(|it| state.is_up(it.node));
-
-    for place in &places {
-        check_answer(state, place.node, context.facts.place(place)?)?;
-    }
-    Ok(())
 }
 
 fn check_answer(state: &State, node: NodeId, answer: &Result<(), String>) -> Decided<()> {

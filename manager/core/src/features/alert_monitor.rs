@@ -139,8 +139,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         // A new leader waits for minutes before it calls anything overdue.
         ProblemKind::Overdue => (60, 240),
         ProblemKind::FailoverPossible | ProblemKind::Address => (30, 10),
-        ProblemKind::DataLost
-        | ProblemKind::WritesLost
+        ProblemKind::WritesLost
         | ProblemKind::OldData
         | ProblemKind::SecondWriter
         | ProblemKind::StaleMount

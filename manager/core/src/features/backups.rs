@@ -174,7 +174,7 @@ fn plan_volumes(
         return Err(Box::default());
     }
 
-    if group.changing_home(state).is_some() {
+    if group.operation(state).is_some() {
         return Err(PartResult::failed("it is being moved or restored").into());
     }
     if !state.is_up(group.home) {
@@ -228,7 +228,7 @@ fn plan_cleanup(state: &State, assignment: &mut Assignment) -> Planned {
     let is_state_saved = !backups.failures.contains_key(&BackupPart::State);
     // In a damaged repository, the expired snapshots may be the only ones that can be restored.
     let is_sound = backups.damage.is_none() && !backups.failures.contains_key(&BackupPart::Check);
-    let is_restoring = state.replications().any(|it| it.restore.is_some());
+    let is_restoring = state.volume_operations().any(|it| it.restore().is_some());
     if snapshots.is_empty() || !is_state_saved || !is_sound || is_restoring {
         return Err(Box::default());
     }

@@ -10,7 +10,7 @@ use common::container::ImageShare;
 use common::service::Service;
 use common::service::update::UpdateState;
 use common::task::Task;
-use common::{NodeId, ReplicationId, ServiceId, Version};
+use common::{NodeId, ServiceId, SnapshotId, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,15 +19,13 @@ use std::sync::Arc;
 pub struct Prefetches {
     /// For each service, the task template.
     templates: BTreeMap<ServiceId, Version>,
-    replications: BTreeSet<ReplicationId>,
+    replications: BTreeSet<SnapshotId>,
 }
 
 impl Prefetches {
     pub fn is_due(&self, state: &State) -> bool {
         state.active_services().any(|it| self.is_due_for(state, it))
-            || state
-                .replications()
-                .any(|it| !self.replications.contains(&it.id))
+            || receiving(state).any(|it| !self.replications.contains(&it))
     }
 
     /// Returns the copies to request now, once for each update. An update stays due while no node
@@ -47,11 +45,8 @@ impl Prefetches {
             }
         }
 
-        if state
-            .replications()
-            .any(|it| !self.replications.contains(&it.id))
-        {
-            self.replications = state.replications().map(|it| it.id).collect();
+        if receiving(state).any(|it| !self.replications.contains(&it)) {
+            self.replications = receiving(state).collect();
             copies.extend(ImageCopy::for_replications(state, reported));
         }
         copies
@@ -96,4 +91,10 @@ fn nodes_with(
         .filter_map(|it| it.placement.node())
         .filter(|it| state.is_up(*it))
         .collect()
+}
+
+/// Returns the standbys and operations, whose nodes will need the images of their volumes.
+fn receiving(state: &State) -> impl Iterator<Item = SnapshotId> {
+    let standbys = state.standbys().map(|it| it.id);
+    standbys.chain(state.volume_operations().map(|it| it.id))
 }

@@ -10,7 +10,6 @@ use common::node::Node;
 use common::service::Service;
 use common::task::TaskState;
 use common::time::backoff::doubled;
-use common::volume::replication::ReplicationStep;
 use common::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -53,16 +52,14 @@ impl ImageCopy {
 
     /// Returns the images that nodes lack to run the tasks of the volumes that they are copying.
     pub(super) fn for_replications(state: &State, reported: &ReportedState) -> Vec<ImageCopy> {
-        if state.replications().next().is_none() {
+        if state.standbys().next().is_none() && state.volume_operations().next().is_none() {
             return Vec::new();
         }
 
         let mut copies = Vec::new();
         for group in volume_groups::groups(state) {
-            let targets = group
-                .replications(state)
-                .filter(|it| matches!(it.step, ReplicationStep::Standby | ReplicationStep::Copying))
-                .map(|it| it.target);
+            let standbys = group.standbys(state).map(|it| it.node);
+            let targets = standbys.chain(group.operation(state).map(|it| it.target));
 
             for target in targets.filter(|it| state.is_up(*it)) {
                 let services = group.services.iter().filter_map(|it| state.service(*it));

@@ -64,7 +64,7 @@ impl VolumesInUse {
             .filter(|it| state.phase_on(it, node).is_some());
 
         let arriving = state
-            .replications()
+            .volume_operations()
             .filter(|it| it.target == node)
             .flat_map(|it| &it.volumes);
 

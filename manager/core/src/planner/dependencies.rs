@@ -84,7 +84,7 @@ fn awaited_step(state: &State, service: &Service) -> Option<&'static str> {
     if takeover.is_some_and(|it| it.step != TakeoverStep::Starting) {
         Some("the containers of Docker Compose to stop")
     } else if state.awaits_restore_point(service) {
-        Some("the restore point to be saved")
+        Some("the snapshot of its data")
     } else {
         None
     }

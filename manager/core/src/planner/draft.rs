@@ -13,7 +13,7 @@ use common::task::{
     DesiredState, Failure, Observation, Placement, Slot, Task, TaskState, TaskStatus,
 };
 use common::volume::{PathState, VolumeName};
-use common::{IdGen, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version};
+use common::{IdGen, NodeId, ServiceId, SnapshotId, Stamp, TaskId, Timestamp, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -225,8 +225,8 @@ impl<'a> Draft<'a> {
         id
     }
 
-    pub(crate) fn new_replication_id(&mut self) -> ReplicationId {
-        self.ids.replication()
+    pub(crate) fn new_snapshot_id(&mut self) -> SnapshotId {
+        self.ids.snapshot()
     }
 
     pub fn place(&mut self, task: TaskId, node: NodeId) {

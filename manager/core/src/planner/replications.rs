@@ -1,42 +1,41 @@
-//! Decides the next steps of standbys, moves and failovers.
+//! Decides the next steps for standbys, snapshots, moves, failovers and restores.
 //!
 //! A decision depends on the stored step and on what the target has reported for it. So a new
 //! leader continues where the previous one has stopped. This stage stops and starts no task: a step
 //! that stops tasks forbids every node to them, and the eviction and the scheduler do the rest.
 
+pub(crate) mod expiry;
 pub(crate) mod failed_disks;
 pub(crate) mod failover;
 mod lag;
 pub(crate) mod leases;
 pub(crate) mod moves;
-pub(crate) mod removal;
-mod restore_points;
 mod restores;
 pub(crate) mod shutdown;
-mod standbys;
+mod snapshots;
+pub(crate) mod standbys;
 pub(crate) mod target;
 
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::change::Change;
-use crate::state::replications::{LeftBehind, ReplicationChange};
 use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::volume_operations::{
+    Initiator, OperationChange, OperationKind, Step, VolumeOperation,
+};
 use common::node::{Availability, NodeSpec};
-use common::volume::PathState;
-use common::volume::kept::KeptReason;
-use common::volume::replication::{Installation, Replication, ReplicationStep, Rescue};
-use common::{NodeId, ReplicationId, Timestamp, Version};
-use std::collections::BTreeSet;
+use common::volume::replication::{ReplicationFailure, ReplicationReport};
+use common::{NodeId, Timestamp};
 
-/// The part of the planner for moves, standbys and failovers. It stores when it is due, so that
-/// clusters without them spend no time on it.
+/// The part of the planner for standbys, snapshots and operations. It stores when it is due, so
+/// that clusters without them spend no time on it.
 #[derive(Debug, Default)]
 pub(super) struct Replicator {
     is_due: bool,
     check_at: Option<Timestamp>,
 }
 
-/// What to do with a move or a failover.
+/// What to do with an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// `reason` is for users. Reports and events lead to another decision, and so does `until`.
@@ -46,13 +45,8 @@ pub(crate) enum Decision {
     },
     /// The step fails for this reason. It is not aborted, because nothing else would help.
     Failing(String),
-    Continue(ReplicationStep),
-    /// This other standby gets a new order, which makes it sync at once.
-    Sync {
-        standby: ReplicationId,
-        base: Version,
-    },
-    Complete(Installation),
+    Continue(Step),
+    Complete,
     Abort(String),
 }
 
@@ -63,6 +57,10 @@ impl Decision {
             until: None,
         }
     }
+
+    fn install(has_all_writes: bool) -> Decision {
+        Decision::Continue(Step::Installing { has_all_writes })
+    }
 }
 
 impl Replicator {
@@ -72,17 +70,20 @@ impl Replicator {
 
     pub(super) fn plan(&mut self, draft: &mut Draft<'_>) {
         let state = draft.state;
-
         // These wait for tasks and images, whose changes do not mark this stage.
-        let is_under_way = state.replications().any(|it| it.step.changes_home());
+        let is_under_way = state.volume_operations().next().is_some();
         let has_timer_ended = self.check_at.is_some_and(|it| it <= draft.now.at);
 
         if std::mem::take(&mut self.is_due) || is_under_way || has_timer_ended {
-            let mut times = removal::remove_expired(draft);
-            if is_in_use(state) {
-                times.extend(plan_replications(draft));
+            self.check_at = None;
+
+            // The rest depends on the list of snapshots, whose change runs this stage again.
+            if !snapshots::follow_reports(draft) {
+                expiry::remove_expired(draft);
+                if is_in_use(state) {
+                    self.check_at = plan_groups(draft).into_iter().min();
+                }
             }
-            self.check_at = times.into_iter().min();
         }
 
         if let Some(at) = self.check_at {
@@ -91,18 +92,14 @@ impl Replicator {
     }
 }
 
-/// Whether anything asks for a replication. This is much faster than finding the groups.
+/// Whether anything asks for a standby or an operation. This is faster than finding the groups.
 pub(crate) fn is_in_use(state: &State) -> bool {
-    if state.replications().next().is_some() || !state.pending_drains().is_empty() {
-        return true;
-    }
-    if state
-        .tables()
-        .replications
-        .leases
-        .values()
-        .any(|it| !it.ordered.is_empty())
-    {
+    let mut leases = state.tables().replications.leases.values();
+    let has_records = state.standbys().next().is_some()
+        || state.volume_operations().next().is_some()
+        || !state.pending_drains().is_empty()
+        || leases.any(|it| !it.ordered.is_empty());
+    if has_records {
         return true;
     }
     if state.volumes().next().is_none() {
@@ -116,217 +113,130 @@ pub(crate) fn is_in_use(state: &State) -> bool {
             .any(|it| !it.spec.task.standby_policies.is_empty())
 }
 
-/// Returns the decision about a move, failover or restore, and `None` for other replications.
 pub(crate) fn decide(
     draft: &Draft<'_>,
     groups: &[VolumeGroup],
-    replication: &Replication,
-) -> Option<Decision> {
-    let group = groups.iter().find(|it| it.is_copied_by(replication));
+    operation: &VolumeOperation,
+) -> Decision {
+    let is_its_group =
+        |it: &&VolumeGroup| it.home == operation.source && it.volumes == operation.volumes;
+    let group = groups.iter().find(is_its_group);
 
-    if replication.step.is_move() {
-        return Some(moves::decide(draft, group, replication));
+    match operation.kind {
+        OperationKind::Move => moves::decide(draft, group, operation),
+        OperationKind::Failover(initiator) => failover::decide(draft, group, operation, initiator),
+        OperationKind::Restore(_) => restores::decide(draft, operation),
     }
-    if replication.step.is_failover() {
-        return Some(failover::decide(draft, group, replication));
-    }
-    if replication.step == ReplicationStep::Downloading {
-        return Some(restores::while_downloading(draft, replication));
-    }
-    None
+}
+
+/// Returns the report on the operation's current step.
+pub(crate) fn report<'a>(
+    draft: &Draft<'a>,
+    operation: &VolumeOperation,
+) -> Option<&'a ReplicationReport> {
+    draft.reported.report_on(operation.id, operation.version)
+}
+
+fn is_done(draft: &Draft<'_>, operation: &VolumeOperation) -> bool {
+    report(draft, operation).is_some_and(|it| it.is_done)
+}
+
+fn failure<'a>(draft: &Draft<'a>, operation: &VolumeOperation) -> Option<&'a ReplicationFailure> {
+    report(draft, operation)?.failure.as_ref()
 }
 
 /// Returns the times at which a decision may change.
-fn plan_replications(draft: &mut Draft<'_>) -> Vec<Timestamp> {
+fn plan_groups(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     let state = draft.state;
     let groups = volume_groups::groups(state);
     let mut times = Vec::new();
 
-    // Rescues come first, because the end of a move changes the other standbys too.
-    let mut others = Vec::new();
-    let mut changed = BTreeSet::new();
-    for replication in state.replications() {
-        match next_of_rescue(draft, replication).or_else(|| late_installation(draft, replication)) {
-            Some(change) => {
-                changed.insert(replication.id);
-                push(draft, change);
-            }
-            None => others.push(replication),
-        }
+    for group in groups.iter().filter(|it| !it.is_busy(state)) {
+        times.extend(plan_group(draft, &groups, group));
     }
 
-    for replication in others {
-        // The reports are dropped with the last step: the one of the new home is outdated then.
-        if replication.step.is_failover()
-            && draft.reported.replication_result(replication).is_none()
+    for operation in state.volume_operations() {
+        // The paths are no longer inspected in the last step, where their states become outdated.
+        if operation.kind == OperationKind::Failover(Initiator::Rejoin)
+            && !operation.step.installs()
         {
-            for volume in &replication.volumes {
+            for volume in &operation.volumes {
                 draft.inspect(volume);
             }
         }
 
-        if let Some(decision) = decide(draft, &groups, replication) {
-            // Two moves can wait for one standby. A second change of it would have an outdated
-            // base, and the state would refuse the whole plan.
-            if let Decision::Sync { standby, .. } = decision
-                && !changed.insert(standby)
-            {
-                continue;
-            }
-            times.extend(carry_out(draft, replication, decision));
-        } else if replication.step == ReplicationStep::Removing
-            && let Some(installation) = draft.reported.replication_result(replication)
-        {
-            let id = replication.id;
-            push(draft, ReplicationChange::Drop { id, installation });
-        }
-    }
-
-    for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
-        times.extend(plan_group(draft, group));
+        let decision = decide(draft, &groups, operation);
+        times.extend(carry_out(draft, operation, decision));
     }
 
     leases::reconcile(draft, &groups);
-
     for node in state.pending_drains() {
         drain_if_empty(draft, &groups, *node);
     }
     times
 }
 
-/// Plans for a group that is not changing its home. Returns when to check again.
-fn plan_group(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
-    if let Some(standby) = shutdown::next_home(draft, group) {
-        draft.push(ReplicationChange::step(standby, ReplicationStep::Copying));
-        return None;
+/// Plans for a group without an operation. Returns when to check again.
+fn plan_group(
+    draft: &mut Draft<'_>,
+    groups: &[VolumeGroup],
+    group: &VolumeGroup,
+) -> Vec<Timestamp> {
+    if let Some(standby) = shutdown::next_primary(draft, group) {
+        let start = failover::start(draft, standby, Initiator::Policy);
+        draft.push(start);
+        return Vec::new();
     }
 
-    let lags_at = if is_up(draft, group.home) {
-        lag::record(draft, group)
-    } else {
-        None
-    };
-
-    // What a failed disk still has is worth a new standby, but no existing one may go.
-    let needs_first_standby =
-        is_up(draft, group.home) && failover::candidates(draft, group).is_empty();
-
-    let due_at = match failover::failed_since(draft, group) {
-        Some(since) if !needs_first_standby => failover::start_if_due(draft, group, since),
-        Some(_) | None => standbys::reconcile(draft, group),
-    };
-    lags_at.into_iter().chain(due_at).min()
-}
-
-/// Starts or finishes the rescue of what the home has lost, if the target has reported that.
-fn next_of_rescue(draft: &mut Draft<'_>, replication: &Replication) -> Option<ReplicationChange> {
-    let id = replication.id;
-    let base = replication.version;
-    let report = draft.reported.replication_report(replication)?;
-
-    if replication.rescue.is_some() {
-        let rescued = report.rescued?;
-        return Some(ReplicationChange::FinishRescue { id, base, rescued });
+    let mut times = Vec::new();
+    let is_primary_up = is_up(draft, group.home);
+    if is_primary_up {
+        times.extend(lag::record(draft, group));
     }
 
-    let loss = report.loss.clone()?;
-    if !replication.step.syncs() {
-        return None;
-    }
-    let rescue = Rescue {
-        kept_as: draft.new_replication_id(),
-        loss,
-    };
-    Some(ReplicationChange::StartRescue { id, base, rescue })
-}
-
-/// Records that a kept copy has left its folder, if the target has reported that.
-fn late_installation(draft: &Draft<'_>, replication: &Replication) -> Option<ReplicationChange> {
-    let installation = draft.reported.replication_result(replication)?;
-    let is_whole = volume_groups::outermost(&replication.volumes)
-        .all(|it| installation.installed.contains(it));
-
-    (replication.step == ReplicationStep::Kept && is_whole).then_some(
-        ReplicationChange::KeepInPlace {
-            id: replication.id,
-            base: replication.version,
-            installation,
-        },
-    )
-}
-
-/// The standbys that have synced since the home's last loss become ancestors of the moved data.
-fn keep_standbys_of_move(draft: &mut Draft<'_>, the_move: &Replication) {
-    let state = draft.state;
-    let volumes = the_move.volumes.iter().filter_map(|it| state.volume(it));
-    let timeline_start = volumes
-        .map(|it| it.timeline_start)
-        .max()
-        .unwrap_or_default();
-
-    for other in state.replications() {
-        if other.overlaps(&the_move.volumes) && other.version > timeline_start {
-            standbys::keep_if_in_sync(draft, other, KeptReason::Moved);
+    // What a failed disk still has is worth a first standby, but no existing one may go.
+    let needs_first_standby = is_primary_up && failover::candidates(draft, group).is_empty();
+    match failover::failed_since(draft, group) {
+        Some(since) if !needs_first_standby => {
+            times.extend(failover::start_if_due(draft, group, since));
+        }
+        Some(_) | None => {
+            times.extend(snapshots::request_due(draft, group));
+            times.extend(standbys::reconcile(draft, groups, group));
         }
     }
+    times
 }
 
 /// Returns when to decide again.
 fn carry_out(
     draft: &mut Draft<'_>,
-    replication: &Replication,
+    operation: &VolumeOperation,
     decision: Decision,
 ) -> Option<Timestamp> {
-    let id = replication.id;
-    let base = replication.version;
+    let id = operation.id;
+    let base = operation.version;
 
     let change = match decision {
         Decision::Wait { until, .. } => return until,
         Decision::Failing(_) => return None,
-        Decision::Continue(step) => ReplicationChange::SetStep { id, base, step },
-        Decision::Sync { standby, base } => ReplicationChange::SetStep {
-            id: standby,
-            base,
-            step: ReplicationStep::Standby,
-        },
-        Decision::Complete(installation) => {
-            if replication.step.is_move() {
-                keep_standbys_of_move(draft, replication);
-            }
-
-            ReplicationChange::Complete {
+        Decision::Continue(step) => OperationChange::Advance { id, base, step }.into(),
+        Decision::Complete => {
+            let synced_at = draft.reported.synced(id).map(|it| it.wall);
+            OperationChange::Complete {
                 id,
                 base,
-                installation,
-                left_behind: left_behind(draft, replication),
-                point: draft.reported.last_replication_point(id),
+                synced_at,
             }
+            .into()
         }
         Decision::Abort(reason) => {
-            restores::record_damage(draft, replication);
-            ReplicationChange::Abort { id, base, reason }
+            restores::record_damage(draft, operation);
+            operation.abort(reason)
         }
     };
-    push(draft, change);
+    draft.push(change);
     None
-}
-
-fn left_behind(draft: &Draft<'_>, replication: &Replication) -> LeftBehind {
-    let is_missing = |volume| {
-        let home = draft.state.home(volume).filter(|it| is_up(draft, *it));
-        let found = home.and_then(|it| draft.volume_state(it, volume));
-        matches!(found, Some(PathState::Missing | PathState::Empty))
-    };
-    if replication.step.is_failover() && replication.volumes.iter().all(is_missing) {
-        return LeftBehind::Nothing;
-    }
-
-    // The former home has as much as the copy, unless that was a kept one.
-    let size_bytes = match draft.reported.replication_report(replication) {
-        Some(report) if replication.kept.is_none() => report.size_bytes,
-        Some(_) | None => None,
-    };
-    LeftBehind::Data { size_bytes }
 }
 
 /// Carries out `--move-volumes`. The node is drained last, so that it can run its tasks again if a
@@ -337,18 +247,18 @@ fn drain_if_empty(draft: &mut Draft<'_>, groups: &[VolumeGroup], id: NodeId) {
         return;
     };
     if state
-        .replications()
-        .any(|it| it.source == id && it.step.is_move())
+        .volume_operations()
+        .any(|it| it.source == id && it.target != id)
     {
         return;
     }
-
     if groups
         .iter()
         .any(|it| it.home == id && !it.services.is_empty())
     {
-        return push(draft, ReplicationChange::GiveUpDrain(id));
+        return draft.push(OperationChange::GiveUpDrain(id).into());
     }
+
     draft.push(Change::SetNodeSpec {
         node: id,
         base: node.version,
@@ -357,10 +267,6 @@ fn drain_if_empty(draft: &mut Draft<'_>, groups: &[VolumeGroup], id: NodeId) {
             ..node.spec.clone()
         },
     });
-}
-
-fn push(draft: &mut Draft<'_>, change: ReplicationChange) {
-    draft.push(Change::Replication(change));
 }
 
 fn is_up(draft: &Draft<'_>, node: NodeId) -> bool {

@@ -7,7 +7,7 @@ mod replications;
 mod traffic;
 
 pub use deliveries::DeliveryFailure;
-pub(crate) use replications::Point;
+pub(crate) use replications::{Inventory, Synced};
 
 use crate::state::State;
 use common::container::{ContainerSpec, ImageShare};
@@ -22,10 +22,9 @@ use common::task::{Observation, Task, TaskState};
 use common::volume::NamedVolumes;
 use common::volume::writers::RunningWriter;
 use common::volume::{PathState, VolumeKind, VolumeName};
-use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp};
+use common::{Name, NodeId, ServiceId, SnapshotId, Stamp, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,16 +62,13 @@ pub struct ReportedState {
     other_writers: BTreeMap<NodeId, Vec<RunningWriter>>,
     /// Why and when a machine with the node's identity was last refused.
     refusals: BTreeMap<NodeId, (SessionRefusal, Timestamp)>,
-    /// The milestones that a node had not seen when it connected.
-    missed_milestones: BTreeMap<NodeId, RangeInclusive<Timestamp>>,
     delivery_failures: BTreeMap<Name, DeliveryFailure>,
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
     homes: BTreeMap<NodeId, homes::Received>,
-    replications: BTreeMap<ReplicationId, replications::Received>,
-    /// The volumes of the copies that a node has, but a recovered state lacks.
-    unlisted_copies: BTreeMap<(NodeId, ReplicationId), BTreeSet<VolumeName>>,
+    replications: BTreeMap<SnapshotId, replications::Received>,
+    inventories: BTreeMap<NodeId, Inventory>,
 }
 
 /// Why the leader gives a machine no session. Only a user can correct these.
@@ -438,22 +434,6 @@ impl ReportedState {
         self.other_writers.get(&node).map_or(&[], Vec::as_slice)
     }
 
-    /// Call this when a node connects, with the last milestone that it has seen.
-    pub fn set_missed_milestones(&mut self, state: &State, node: NodeId, seen: Option<Timestamp>) {
-        let first = Timestamp(seen.map_or(0, |it| it.0.saturating_add(1)));
-        if let Some(last) = state.last_milestone()
-            && first <= last
-        {
-            self.missed_milestones.insert(node, first..=last);
-        }
-    }
-
-    pub(crate) fn has_missed(&self, node: NodeId, milestone: Timestamp) -> bool {
-        self.missed_milestones
-            .get(&node)
-            .is_some_and(|it| it.contains(&milestone))
-    }
-
     pub(crate) fn set_refusal(&mut self, node: NodeId, cause: SessionRefusal, now: Timestamp) {
         self.refusals.insert(node, (cause, now));
     }
@@ -469,9 +449,9 @@ impl ReportedState {
     }
 
     pub fn forget_node(&mut self, node: NodeId) {
+        self.inventories.remove(&node);
         self.other_writers.remove(&node);
         self.refusals.remove(&node);
-        self.missed_milestones.remove(&node);
         self.up_to_date.remove(&node);
         self.forget_images(node);
         self.forget_volumes(node);

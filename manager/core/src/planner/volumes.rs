@@ -1,7 +1,6 @@
 //! Updates the records of volumes from the reports of nodes.
 
 use crate::planner::draft::Draft;
-use crate::planner::replications::removal::has_home_forgotten;
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
@@ -50,20 +49,6 @@ pub(crate) fn record_reported_volumes(draft: &mut Draft<'_>, node: NodeId) {
         changes.push(VolumeChange::Found { volume, node });
     }
     changes.extend(filled_instances(draft.state, node, reported));
-    for mount in draft
-        .reported
-        .other_writers(node)
-        .iter()
-        .flat_map(|it| &it.mounts)
-    {
-        let volume = VolumeName::new(&mount.source);
-        if draft.state.may_expire_on(&volume, node) {
-            changes.push(VolumeChange::UsedOutside { volume, node });
-        }
-    }
-    for volume in maybe_written_offline(draft, node) {
-        changes.push(VolumeChange::UsedOutside { volume, node });
-    }
     if let Some(previous) = earlier_membership(draft, member) {
         changes.push(VolumeChange::NodeReturned { previous, node });
     }
@@ -88,24 +73,6 @@ fn filled_instances(state: &State, node: NodeId, reported: &NamedVolumes) -> Vec
         })
     };
     state.volumes().filter_map(|it| change_of(it)).collect()
-}
-
-/// Returns the volumes that have moved away from the node without it knowing, as after a start from
-/// an old image of its card. Without a leader, it may have run their tasks again.
-fn maybe_written_offline(draft: &Draft<'_>, node: NodeId) -> Vec<VolumeName> {
-    let has_missed_move = |volume: &Volume| {
-        let holder = volume.holders.get(&node);
-        holder.is_some_and(|it| draft.reported.has_missed(node, it.since.at))
-    };
-
-    // If the new home has forgotten the move too, the copy stays for that reason.
-    draft
-        .state
-        .volumes()
-        .filter(|it| draft.state.may_expire_on(&it.name, node) && has_missed_move(it))
-        .filter(|it| !has_home_forgotten(draft, &it.name))
-        .map(|it| it.name.clone())
-        .collect()
 }
 
 /// Returns the nodes that have yet to remove a volume. Every plan checks them, because a new task
@@ -144,64 +111,6 @@ pub(crate) fn inspect_paths_of_former_members(draft: &mut Draft<'_>) {
             }
         }
     }
-}
-
-/// Records what the nodes have got in the time that a recovered state lacks.
-pub(crate) fn search_after_recovery(draft: &mut Draft<'_>) {
-    let state = draft.state;
-
-    for node in state
-        .nodes_to_search()
-        .into_iter()
-        .filter(|it| state.is_up(*it))
-    {
-        for volume in state.volumes_to_search(node) {
-            draft.inspect(&volume);
-        }
-        if let Some(result) = search_result(draft, node) {
-            draft.push(Change::Volume(result));
-        }
-    }
-
-    // One in each plan, because each counts towards the limit of its node.
-    let mut unlisted = draft.reported.unlisted_copies().iter();
-    let next = unlisted
-        .find(|((node, id), volumes)| state.may_list_copy(*node, *id, volumes, draft.now.at));
-    if let Some((&(node, id), volumes)) = next {
-        let volumes = volumes.clone();
-        draft.push(Change::Volume(VolumeChange::CopyFound {
-            id,
-            node,
-            volumes,
-        }));
-    }
-}
-
-/// Returns `None` until the node has reported on all volumes and standbys.
-fn search_result(draft: &Draft<'_>, node: NodeId) -> Option<VolumeChange> {
-    let mut found = BTreeSet::new();
-    for volume in draft.state.volumes_to_search(node) {
-        if draft.volume_state(node, &volume)? == PathState::Content {
-            found.insert(volume);
-        }
-    }
-
-    let mut used_up = BTreeSet::new();
-    for standby in draft.state.standbys_on(node) {
-        let report = draft.reported.replication_report(standby)?;
-        // The report on a rescue does not say what is left of the standby.
-        if report.rescued.is_some() {
-            return None;
-        }
-        if report.is_empty || report.result.is_some() {
-            used_up.insert(standby.id);
-        }
-    }
-    Some(VolumeChange::Searched {
-        node,
-        found,
-        used_up,
-    })
 }
 
 /// Returns the named volumes that the node has and its tasks mount, but that the state does not

@@ -1,22 +1,20 @@
 //! Requests for backups, and for restoring volumes from them.
 
-use super::replications::{Proposal, check_not_moving, unleased_writer_risks};
+use super::snapshots::{Restorable, list, saved_in};
 use super::{Answer, conflict, invalid, thefts};
-use crate::planner::draft::Draft;
-use crate::planner::replications::{failover, target};
+use crate::state::State;
 use crate::state::backups::BackupChange;
 use crate::state::change::Change;
-use crate::state::lookup::{self, node_name, service_name};
-use crate::state::replications::ReplicationChange;
-use crate::state::volume_groups::{self, VolumeGroup};
-use crate::state::{State, homes};
+use crate::state::lookup::{self, node_name};
+use crate::state::volume_groups::{self};
+use crate::state::volume_operations::{OperationChange, OperationKind};
+use common::IdGen;
 use common::backup::{Backup, BackupId, BackupRepository, BackupSettings, BackupSettingsUpdate};
 use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::time::calendar::rfc3339;
-use common::volume::replication::Restore;
-use common::volume::{VolumeHolderPhase, VolumeName};
-use common::{IdGen, Name, NodeId};
+use common::volume::VolumeName;
+use common::volume::replication::{Restore, RestoreSource};
 use std::collections::BTreeSet;
 
 const NOT_SET_UP: &str = "there is no target for backups: run `skep backup setup TARGET`";
@@ -91,7 +89,7 @@ fn with_repository(
         );
     }
 
-    let is_restoring = state.replications().any(|it| it.restore.is_some());
+    let is_restoring = state.volume_operations().any(|it| it.restore().is_some());
     if current.repository.location == given.location {
         // restic tries only the first twenty passwords of a repository.
         repository.password = current.repository.password.clone();
@@ -152,17 +150,22 @@ pub fn check_none_lost(lost: &[BackupId]) -> Answer<()> {
     ))
 }
 
-/// Starts to restore a volume. In its place, the others of its group come from the same snapshot.
-pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Answer<Proposal> {
-    let state = draft.state;
-    settings(state)?;
+/// Returns the backup that a restore of the volume uses.
+pub(super) fn restorable(
+    state: &State,
+    name: &VolumeName,
+    given: &VolumeRestore,
+) -> Answer<Restorable> {
+    if given.snapshot.is_none() && state.snapshots_of(name).next().is_none() {
+        settings(state)?;
+    }
 
-    let name = VolumeName::new(given.volume.trim_end_matches('/'));
-    let snapshot = find_snapshot(state, &name, given)?;
+    let backup = find_snapshot(state, name, given)?;
     let target = match &given.node {
         Some(node) => lookup::node(state, node)?.id,
-        None => state.home(&name).unwrap_or(snapshot.node),
+        None => state.home(name).unwrap_or(backup.node),
     };
+
     if state.node(target).is_none() {
         return conflict(format!(
             "the node that had {name} was removed: choose another one with --node"
@@ -171,33 +174,20 @@ pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Ans
     if !state.is_up(target) {
         return conflict(format!(
             "{} is down: start it, or choose another node with --node",
-            state.holder_name(&name, target)
+            state.holder_name(name, target)
         ));
     }
 
-    let (saved, mut risks) = match &given.new_name {
-        Some(_) => ([name.clone()].into(), Vec::new()),
-        None => plan_in_place(draft, &name, snapshot, target)?,
-    };
-    risks.extend(doubts(state, snapshot, &saved));
-
-    let mut restore = Restore::of(snapshot, &saved);
-    let mut volumes = saved;
-    if let Some(new_name) = &given.new_name {
-        restore.saved_as = Some(name);
-        volumes = [unused_name(state, new_name)?].into();
-    }
-
-    let change = ReplicationChange::Restore {
-        id: ids.replication(),
-        volumes,
+    let group = volume_groups::group_of(state, name).filter(|_| given.new_name.is_none());
+    let restored = group.map_or_else(|| [name.clone()].into(), |it| it.volumes);
+    Ok(Restorable {
+        source: RestoreSource::Backup(backup.id.clone()),
+        volumes: backup.volumes.clone(),
+        time: Some(backup.time),
+        size_bytes: backup.size_bytes,
         target,
-        restore,
-    };
-    Ok(Proposal {
-        changes: vec![Change::Replication(change)],
-        risks,
-        ..Proposal::default()
+        preparation: Vec::new(),
+        doubts: doubts(backup, &restored),
     })
 }
 
@@ -208,7 +198,10 @@ fn find_snapshot<'a>(
 ) -> Answer<&'a Backup> {
     let is_wanted = |it: &&Backup| {
         it.volumes.contains(volume)
-            && given.snapshot.as_ref().is_none_or(|id| id.matches(&it.id))
+            && given
+                .snapshot
+                .as_ref()
+                .is_none_or(|id| it.id.to_string().starts_with(id))
             && given.not_after.is_none_or(|time| it.time <= time)
     };
 
@@ -220,127 +213,13 @@ fn find_snapshot<'a>(
                     "{volume} has snapshots only in the earlier repository {location}: return to \
                      that with `skep backup setup`"
                 ),
-                None => format!("{volume} has no snapshot (see `skep backup ls`)"),
+                None => format!("{volume} has no such backup (see `skep snapshot ls {volume}`)"),
             })
         }
         None => conflict(format!(
-            "{volume} has no such snapshot (see `skep backup ls {volume}`)"
+            "{volume} has no such snapshot (see `skep snapshot ls {volume}`)"
         )),
     }
-}
-
-/// A restore that has failed leaves a record without data, whose name may be used again.
-fn unused_name(state: &State, name: &Name) -> Answer<VolumeName> {
-    let name = VolumeName::new(name.as_str());
-    let is_used = state.volume(&name).is_some_and(|volume| {
-        let mut phases = volume.holders.values().map(|it| it.phase);
-        !volume.owners.is_empty() || phases.any(|it| it != VolumeHolderPhase::Expected)
-    });
-
-    if is_used {
-        return conflict(format!("the volume {name} exists: choose another name"));
-    }
-    Ok(name)
-}
-
-/// Returns the volumes to restore, and the risks of that.
-fn plan_in_place(
-    draft: &Draft<'_>,
-    name: &VolumeName,
-    snapshot: &Backup,
-    target: NodeId,
-) -> Answer<(BTreeSet<VolumeName>, Vec<String>)> {
-    let state = draft.state;
-
-    let Some(group) = volume_groups::group_of(state, name) else {
-        if state.home(name).is_some() {
-            return conflict(format!(
-                "{name} has a driver or options now, or shares its folder: restore it under \
-                 another name with --as"
-            ));
-        }
-        let mut volumes = snapshot.volumes.clone();
-        volumes.retain(|it| state.home(it).is_none());
-
-        let node = node_name(state, target);
-        let risk = format!(
-            "{} on {node} goes back to {}",
-            list(&volumes),
-            rfc3339(snapshot.time)
-        );
-        return Ok((volumes, vec![risk]));
-    };
-    check_not_moving(state, &group)?;
-    let volumes = saved_in(snapshot, &group.volumes);
-
-    if target != group.home
-        && let Err(cause) = target::check_can_run(draft, &group, target)
-        && !cause.is_temporary()
-    {
-        return conflict(format!("{} {cause}", node_name(state, target)));
-    }
-
-    let risks = risks_in_place(draft, &group, &volumes, snapshot, target);
-    Ok((volumes, risks))
-}
-
-fn risks_in_place(
-    draft: &Draft<'_>,
-    group: &VolumeGroup,
-    volumes: &BTreeSet<VolumeName>,
-    snapshot: &Backup,
-    target: NodeId,
-) -> Vec<String> {
-    let state = draft.state;
-    let home = state.holder_name(group.name(), group.home);
-
-    let mut risks = vec![format!(
-        "the data of {} goes back to {}; the current data stays on {home} until you remove it",
-        list(volumes),
-        rfc3339(snapshot.time)
-    )];
-    if target != group.home {
-        risks.push(format!("{} becomes the home", node_name(state, target)));
-    }
-    for service in &group.services {
-        risks.push(format!("{} restarts", service_name(state, *service)));
-    }
-
-    for other in state
-        .volumes()
-        .filter(|it| !group.volumes.contains(&it.name))
-    {
-        let mut restored = volumes.iter().filter_map(|it| state.volume(it));
-        if target == group.home && restored.any(|it| volume_groups::share_files(it, other)) {
-            risks.push(format!(
-                "{} shares files with it, which go back too",
-                other.name
-            ));
-        }
-    }
-
-    if !state.is_up(group.home) {
-        risks.extend(unleased_writer_risks(draft, group, volumes));
-    }
-    if (!state.is_up(group.home) || failover::is_missing_at_home(draft, group))
-        && let Some(newest) = failover::candidates(draft, group).first()
-        && newest.point.wall >= snapshot.time
-    {
-        risks.push(format!(
-            "{} has a standby of {}, which `skep volume failover {}` would use",
-            node_name(state, newest.replication.target),
-            rfc3339(newest.point.wall),
-            group.name()
-        ));
-    }
-
-    for missing in group.volumes.difference(volumes) {
-        let missing = missing.describe();
-        risks.push(format!(
-            "the snapshot lacks {missing}, which stays on {home} as it is"
-        ));
-    }
-    risks
 }
 
 /// For a restored cluster: each home gets the volumes that it lacks from their newest snapshot.
@@ -349,25 +228,20 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
     let mut changes = Vec::new();
     let mut summary = Vec::new();
 
-    for replication in state.replications().filter(|it| it.step.changes_home()) {
-        changes.push(Change::Replication(ReplicationChange::Abort {
-            id: replication.id,
-            base: replication.version,
-            reason: "the cluster was restored".to_owned(),
-        }));
-    }
-
-    for group in volume_groups::groups(state) {
+    for group in volume_groups::groups(state)
+        .iter()
+        .filter(|it| !it.is_busy(state))
+    {
         let home = state.holder_name(group.name(), group.home);
 
         // Once tasks have written to the snapshot's data, the two histories cannot be joined.
         if let Some(standby) = group.standbys(state).next() {
             let name = group.name();
-            let node = node_name(state, standby.target);
+            let node = node_name(state, standby.node);
             summary.push(format!(
                 "{name} is not restored yet, because its standby on {node} may be newer than the \
                  backup. If {home} lacks the data, its tasks wait until you choose: `skep volume \
-                 failover {name}` if {node} still has its disk, or else `skep volume restore \
+                 failover {name}` if {node} still has its disk, or else `skep snapshot restore \
                  --node NODE {name}`."
             ));
             continue;
@@ -377,7 +251,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
 
         // Volumes that have joined the group since may be in snapshots of their own.
         for snapshot in state.backups().snapshots.iter().rev() {
-            let volumes = saved_in(snapshot, &left);
+            let volumes = saved_in(&snapshot.volumes, &left);
             if volumes.is_empty() || state.node(group.home).is_none() {
                 continue;
             }
@@ -385,19 +259,28 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
 
             let time = rfc3339(snapshot.time);
             summary.push(format!("{home} gets {} as of {time}.", list(&volumes)));
-            for doubt in doubts(state, snapshot, &volumes) {
+            for doubt in doubts(snapshot, &volumes) {
                 summary.push(format!("Warning: {doubt}."));
             }
 
             let restore = Restore {
+                source: RestoreSource::Backup(snapshot.id.clone()),
+                saved_as: None,
+                size_bytes: if snapshot.volumes == volumes {
+                    snapshot.size_bytes
+                } else {
+                    0
+                },
                 keeps_existing: true,
-                ..Restore::of(snapshot, &volumes)
             };
-            changes.push(Change::Replication(ReplicationChange::Restore {
-                id: ids.replication(),
+
+            // The epoch stays, because no user has decided against a newer snapshot on some node.
+            changes.push(Change::VolumeOperation(OperationChange::Start {
+                id: ids.snapshot(),
+                kind: OperationKind::Restore(restore),
                 volumes,
                 target: group.home,
-                restore,
+                epoch: 0,
             }));
         }
 
@@ -420,33 +303,12 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
 }
 
 /// Returns why these volumes of the snapshot may not have what a user expects.
-fn doubts(state: &State, snapshot: &Backup, volumes: &BTreeSet<VolumeName>) -> Vec<String> {
+fn doubts(snapshot: &Backup, volumes: &BTreeSet<VolumeName>) -> Vec<String> {
     let id = &snapshot.id;
     let empty = snapshot.empty.intersection(volumes);
     let mut doubts: Vec<String> = empty
         .map(|it| format!("{it} is empty in the snapshot {id:.8}"))
         .collect();
-
-    if let Some(volume) = volumes
-        .iter()
-        .find(|it| state.has_undone_writes(snapshot, it))
-    {
-        let mut doubt = format!(
-            "the snapshot {id:.8} has changes to {volume} that you have undone since, by going \
-             back to older data"
-        );
-        if let Some(best) = state
-            .best_snapshot(volume)
-            .filter(|it| !state.has_undone_writes(it, volume))
-        {
-            let time = rfc3339(best.time);
-            doubt += &format!(
-                "; `--snapshot {:.8}`, of {time}, does not have them",
-                best.id
-            );
-        }
-        doubts.push(doubt);
-    }
 
     if snapshot.has_failed_hook {
         doubts.push(format!(
@@ -454,18 +316,4 @@ fn doubts(state: &State, snapshot: &Backup, volumes: &BTreeSet<VolumeName>) -> V
         ));
     }
     doubts
-}
-
-/// Returns those of `all` that the snapshot has, also as a path inside another one.
-fn saved_in(snapshot: &Backup, all: &BTreeSet<VolumeName>) -> BTreeSet<VolumeName> {
-    let listed = all & &snapshot.volumes;
-    let is_saved = |volume: &&VolumeName| {
-        listed.contains(volume) || listed.iter().any(|it| homes::contains_path(it, volume))
-    };
-    all.iter().filter(is_saved).cloned().collect()
-}
-
-fn list(volumes: &BTreeSet<VolumeName>) -> String {
-    let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
-    names.join(", ")
 }

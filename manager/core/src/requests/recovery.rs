@@ -77,13 +77,8 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
 
     if state.volumes().any(|it| it.home.is_some()) {
         summary.push(
-            "A volume that has moved since starts on its former home, with older data. `skep \
-             status` then names its other copies."
-                .to_owned(),
-        );
-        summary.push(
-            "Data that was set aside since is no longer listed, but stays on its node, with \
-             `-kept-` in its name."
+            "If a volume has moved since, its newer data becomes a snapshot: see `skep snapshot \
+             ls`."
                 .to_owned(),
         );
     }
@@ -114,19 +109,6 @@ impl Recovered {
     /// Records the key of the certificate that this machine has issued itself.
     pub fn record_key(&mut self, key: KeyDigest) {
         self.state.keep_only_key(self.node, key);
-    }
-
-    /// Call this if the state `before` is from the manager's own, whole log. One of two
-    /// managers has each committed change, because a majority is both of them.
-    pub fn note_complete_log(&mut self, before: &State) {
-        if before
-            .nodes()
-            .filter(|it| it.spec.role == Role::Manager)
-            .count()
-            == 2
-        {
-            self.state.trust_recovered_state();
-        }
     }
 
     /// Lets each home get the volumes that it lacks from the snapshots that the state lists.

@@ -2,27 +2,26 @@
 //!
 //! They need what the nodes have reported, so they read a [`Draft`] without changes.
 
+use super::snapshots::list;
 use super::{Answer, conflict, invalid, risks, volumes};
 use crate::planner::draft::Draft;
-use crate::planner::replications::failed_disks;
+use crate::planner::replications::standbys;
 use crate::planner::replications::{failover, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes;
-use crate::state::kept_copies::KeptCopy;
 use crate::state::lookup::{self, node_name, service_name, slot_name};
-use crate::state::replications::ReplicationChange;
+use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
+use crate::state::volume_operations::{Initiator, OperationChange, OperationKind, VolumeOperation};
 use common::command::Risks;
-use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::node::{Availability, Node, NodeSpec};
 use common::task::Task;
 use common::time::calendar::rfc3339;
-use common::volume::kept::KeptReason;
-use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use common::volume::replication::FailureKind;
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
-use common::volume::{Home, HomeReason, PathState, VolumeName};
+use common::volume::{Home, HomeReason, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,9 +43,7 @@ pub fn start_move(draft: &Draft<'_>, given: &str, node: &str, ids: &mut IdGen) -
     let node = lookup::node(state, node)?.id;
 
     // A command that has lost its connection can be repeated.
-    let is_on_its_way = group
-        .changing_home(state)
-        .is_some_and(|it| it.target == node);
+    let is_on_its_way = group.operation(state).is_some_and(|it| it.target == node);
     if group.home == node || is_on_its_way {
         return Ok(Proposal::default());
     }
@@ -66,11 +63,11 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
     let mut groups = volume_groups::groups(state);
     groups.retain(|it| it.home == node.id && !it.services.is_empty());
 
-    for group in groups.iter().filter(|it| it.changing_home(state).is_none()) {
+    for group in groups.iter().filter(|it| it.operation(state).is_none()) {
         check_movable(state, group)?;
 
         // A standby has most of the data already.
-        let standbys = group.standbys(state).map(|it| it.target);
+        let standbys = group.standbys(state).map(|it| it.node);
         let mut targets: Vec<NodeId> = standbys.chain(target::candidates(draft, group)).collect();
         let first_refusal = targets
             .first()
@@ -104,9 +101,7 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
     if node.spec.availability != Availability::Drain {
         proposal
             .changes
-            .push(Change::Replication(ReplicationChange::RequestDrain(
-                node.id,
-            )));
+            .push(OperationChange::RequestDrain(node.id).into());
         proposal.risks.extend(drain_risks(state, node, new_homes));
     }
     Ok(proposal)
@@ -130,38 +125,21 @@ fn drain_risks(state: &State, node: &Node, new_homes: Vec<Change>) -> Vec<String
     found.iter().map(ToString::to_string).collect()
 }
 
-/// Ends the volume's move or failover, so that it keeps its home.
+/// Ends the volume's move, failover or restore, so that it keeps its primary.
 pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
     let name = &volumes::find(state, given)?.name;
-    let Some(replication) = state
-        .replications_of(name)
-        .find(|it| it.step.changes_home())
-    else {
+    let of_group = || volume_groups::group_of(state, name)?.operation(state);
+    let Some(operation) = state.operation_on(name).or_else(of_group) else {
         return conflict(format!("{name} is not moving"));
     };
 
-    // The tasks would start with some volumes of the snapshot, and some of today.
-    let replaces_data = replication
-        .restore
-        .as_ref()
-        .is_some_and(|it| !it.keeps_existing);
-
-    // A kept copy would lose its record. Only a dead node is worth that, to free the home's tasks.
-    let is_at_home = state.home(name) == Some(replication.target);
-    let uses_kept = replication.kept.is_some() && (is_at_home || state.is_up(replication.target));
-
-    if (replaces_data || uses_kept) && replication.step.installs() {
+    if operation.must_finish() {
         return conflict(format!(
             "the restore may have replaced some data already, so it must finish (see `skep volume \
              inspect {name}`; if its node is lost, use `skep node rm`)"
         ));
     }
-
-    Ok(vec![Change::Replication(ReplicationChange::Abort {
-        id: replication.id,
-        base: replication.version,
-        reason: "a user has cancelled it".to_owned(),
-    })])
+    Ok(vec![operation.abort("a user has cancelled it")])
 }
 
 /// Makes a standby the home: the one on `node`, or else the newest one.
@@ -172,13 +150,8 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     check_not_moving(state, &group)?;
 
     let chosen = choose_standby(draft, &group, name, node)?;
-    let change = ReplicationChange::SetStep {
-        id: chosen.replication.id,
-        base: chosen.replication.version,
-        step: ReplicationStep::Fencing(Initiator::User),
-    };
     Ok(Proposal {
-        changes: vec![Change::Replication(change)],
+        changes: vec![failover::start(draft, chosen.standby, Initiator::User)],
         risks: failover_risks(draft, &group, &chosen),
         details: vec![describe_loss(draft, &group, &chosen)],
     })
@@ -192,7 +165,7 @@ pub fn confirmed_failover(draft: &Draft<'_>, given: &str, answer: &Risks) -> Opt
 
     failover::candidates(draft, &group)
         .iter()
-        .map(|it| it.replication.target.to_string())
+        .map(|it| it.standby.node.to_string())
         .filter_map(|node| fail_over(draft, given, Some(&node)).ok())
         .find(|it| it.risks.iter().all(|risk| answer.accepts(risk)))
 }
@@ -207,25 +180,24 @@ pub(crate) fn choose_standby<'a>(
     let state = draft.state;
 
     let mut candidates = failover::candidates(draft, group);
-    candidates.retain(|it| it.replication.volumes.contains(name));
+    candidates.retain(|it| it.standby.volumes.contains(name));
     if let Some(node) = node {
         let node = lookup::node(state, node)?.id;
-        candidates.retain(|it| it.replication.target == node);
+        candidates.retain(|it| it.standby.node == node);
     }
 
     let can_run = |it: &&failover::Candidate<'_>| {
-        target::check_can_run(draft, group, it.replication.target).is_ok()
+        target::check_can_run(draft, group, it.standby.node).is_ok()
     };
     let Some(chosen) = candidates.iter().find(can_run).or(candidates.first()) else {
-        let has_kept = state
-            .kept_copies()
-            .iter()
-            .any(|it| it.volumes.contains(name));
-        let command = if has_kept { "kept ls" } else { "inspect" };
+        let command = match state.snapshots_of(name).next() {
+            Some(_) => "snapshot ls",
+            None => "volume inspect",
+        };
         let mut refusal = format!(
-            "{name} has no complete standby on a node that is up (see `skep volume {command} {name}`)"
+            "{name} has no complete standby on a node that is up (see `skep {command} {name}`)"
         );
-        for (_, fault) in failover::standby_faults(draft, group) {
+        for fault in failover::standby_faults(draft, group) {
             refusal += &format!("; {fault}");
         }
         return conflict(refusal);
@@ -242,21 +214,27 @@ pub(crate) fn failover_loss(
     standby: &failover::Candidate<'_>,
 ) -> Duration {
     let end = failover::down_since(draft, group).unwrap_or(draft.now.at);
-    let millis = common::time::millis(standby.point.age_at(end));
+    let millis = common::time::millis(standby.synced.age_at(end));
     Duration::from_secs(millis.div_ceil(1000))
 }
 
-/// Ends the report of what the failovers of the volume's group have lost. It changes no data.
-pub fn accept_lost_writes(state: &State, given: &str) -> Answer<Vec<Change>> {
-    let mut volumes = find_group(state, given)?.volumes;
-    volumes.retain(|name| {
-        state
-            .volume(name)
-            .is_some_and(|it| it.lost_writes.is_some())
-    });
+/// Accepts the live data of the volume's group, whatever it lacks. The standbys that have more
+/// become snapshots, so that new ones can follow it.
+pub fn accept_loss(draft: &Draft<'_>, given: &str) -> Answer<Vec<Change>> {
+    let state = draft.state;
+    let group = find_group(state, given)?;
 
-    let changes = volumes.into_iter().map(ReplicationChange::AcceptLostWrites);
-    Ok(changes.map(Change::Replication).collect())
+    let mut changes = vec![Change::VolumeOperation(OperationChange::AcceptLoss {
+        volumes: group.volumes.clone(),
+        epoch: draft.reported.next_epoch(state),
+    })];
+    for standby in state.standbys().filter(|it| it.overlaps(&group.volumes)) {
+        let failure = standbys::failure(draft, standby);
+        if failure.is_some_and(|it| it.kind == FailureKind::Diverged) && !group.is_busy(state) {
+            changes.push(StandbyChange::Retire(standby.id).into());
+        }
+    }
+    Ok(changes)
 }
 
 /// Lets the standbys take over from a node that rejoins, unless that turns out to have its data.
@@ -265,16 +243,13 @@ pub fn accept_lost_writes(state: &State, given: &str) -> Answer<Vec<Change>> {
 /// standby follows one.
 pub fn fail_over_for_rejoin(draft: &Draft<'_>, node: NodeId) -> Vec<Change> {
     let mut groups = volume_groups::groups(draft.state);
-    groups.retain(|it| it.home == node && it.changing_home(draft.state).is_none());
+    groups.retain(|it| it.home == node && it.operation(draft.state).is_none());
 
     let start = |group: &VolumeGroup| {
         let (policy, _) = group.standby_policy(draft.state)?;
         failover::down_since(draft, group)?;
         let standby = failover::choose_standby(draft, group, policy).ok()?;
-        Some(ReplicationChange::step(
-            standby,
-            ReplicationStep::Fencing(Initiator::Rejoin),
-        ))
+        Some(failover::start(draft, standby, Initiator::Rejoin))
     };
     groups.iter().filter_map(start).collect()
 }
@@ -303,7 +278,7 @@ pub fn set_policy(
     let policy = apply(update, current)?;
     let set = |volume: &VolumeName| {
         let volume = volume.clone();
-        Change::Replication(ReplicationChange::SetVolumePolicy { volume, policy })
+        Change::Standby(StandbyChange::SetVolumePolicy { volume, policy })
     };
     Ok(group.volumes.iter().map(set).collect())
 }
@@ -314,9 +289,7 @@ pub fn set_default_policy(
     update: Option<StandbyPolicyUpdate>,
 ) -> Answer<Vec<Change>> {
     let policy = apply(update, state.standby_default())?;
-    Ok(vec![Change::Replication(
-        ReplicationChange::SetDefaultPolicy(policy),
-    )])
+    Ok(vec![StandbyChange::SetDefaultPolicy(policy).into()])
 }
 
 fn apply(
@@ -352,14 +325,14 @@ fn find_group(state: &State, given: &str) -> Answer<VolumeGroup> {
 }
 
 pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()> {
-    let Some(replication) = group.changing_home(state) else {
+    let Some(operation) = group.operation(state) else {
         return Ok(());
     };
 
     let name = group.name();
-    let target = node_name(state, replication.target);
-    let change = replication.describe_change(&target);
-    if !helps_to_cancel(state, name, replication) {
+    let target = node_name(state, operation.target);
+    let change = operation.describe(&target);
+    if !helps_to_cancel(operation) {
         return conflict(format!(
             "{name} is {change}: wait for that (see `skep volume inspect {name}`)"
         ));
@@ -370,14 +343,8 @@ pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()>
 }
 
 /// An automatic failover would begin again at once, and some restores must finish.
-pub(crate) fn helps_to_cancel(state: &State, volume: &VolumeName, change: &Replication) -> bool {
-    use ReplicationStep::{Fencing, LastSync, Promoting};
-
-    let is_automatic = matches!(
-        change.step,
-        Fencing(Initiator::Policy) | LastSync(Initiator::Policy) | Promoting(Initiator::Policy)
-    );
-    !is_automatic && cancel(state, volume.as_str()).is_ok()
+pub(crate) fn helps_to_cancel(operation: &VolumeOperation) -> bool {
+    !operation.is_automatic() && !operation.must_finish()
 }
 
 pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
@@ -432,25 +399,19 @@ fn propose_move(
     ids: &mut IdGen,
 ) -> Proposal {
     let state = draft.state;
-    let change = match group.standbys(state).find(|it| it.target == target) {
-        Some(standby) => ReplicationChange::SetStep {
-            id: standby.id,
-            base: standby.version,
-            step: ReplicationStep::Copying,
-        },
-        None => ReplicationChange::Create {
-            id: ids.replication(),
-            volumes: group.volumes.clone(),
-            source: group.home,
-            target,
-            standby: None,
-        },
+    let standby = group.standbys(state).find(|it| it.node == target);
+    let change = OperationChange::Start {
+        id: standby.map_or_else(|| ids.snapshot(), |it| it.id),
+        kind: OperationKind::Move,
+        volumes: group.volumes.clone(),
+        target,
+        epoch: 0,
     };
 
     let mut risks = left_behind(draft, group);
     if let Some(volume) = target::unknown_copy(draft, group, target) {
         risks.push(format!(
-            "{} has other data as {}, which gets another name as a kept copy",
+            "{} has other data as {}, which becomes a snapshot",
             node_name(state, target),
             volume.describe()
         ));
@@ -468,7 +429,7 @@ fn propose_move(
     }
 
     Proposal {
-        changes: vec![Change::Replication(change)],
+        changes: vec![change.into()],
         risks,
         ..Proposal::default()
     }
@@ -508,18 +469,26 @@ fn describe_loss(
     group: &VolumeGroup,
     chosen: &failover::Candidate<'_>,
 ) -> String {
-    let name = group.name();
-    let home = draft.state.holder_name(name, group.home);
-
-    let after = rfc3339(chosen.point.wall);
+    let names = list(&chosen.standby.volumes);
+    let primary = draft.state.holder_name(group.name(), group.home);
     let loss = display_duration(failover_loss(draft, group, chosen));
-    let when = match failover::down_since(draft, group) {
-        // The leader may have noticed that much later, such as after `skep recover`.
-        Some(_) => format!("at most {loss} before {home} stopped responding"),
-        None => format!("{loss} ago"),
-    };
+    let mut text = format!(
+        "{names} loses the changes after {}",
+        rfc3339(chosen.synced.wall)
+    );
 
-    format!("{name} loses the changes after {after}, {when}")
+    // After a restart, the age of a standby would depend on clocks that may be wrong.
+    if !chosen.synced.is_from_disk {
+        text += &match failover::down_since(draft, group) {
+            // The leader may have noticed that much later, such as after `skep recover`.
+            Some(_) => format!(", at most {loss} before {primary} stopped responding"),
+            None => format!(", {loss} ago"),
+        };
+    }
+    if failover::does_agent_answer(draft, group.home) {
+        text += &format!(", unless a last sync from {primary} succeeds");
+    }
+    text
 }
 
 fn failover_risks(
@@ -528,18 +497,10 @@ fn failover_risks(
     chosen: &failover::Candidate<'_>,
 ) -> Vec<String> {
     let state = draft.state;
-    let Replication {
-        volumes, target, ..
-    } = chosen.replication;
-    let home = state.holder_name(group.name(), group.home);
-    let node = node_name(state, *target);
+    let volumes = &chosen.standby.volumes;
+    let primary = state.holder_name(group.name(), group.home);
+    let node = node_name(state, chosen.standby.node);
 
-    let names: Vec<&str> = volumes.iter().map(VolumeName::as_str).collect();
-    let names = names.join(", ");
-    let copy = match &chosen.replication.kept {
-        Some(kept) => format!("the kept copy {}", kept.id),
-        None => "the standby".to_owned(),
-    };
     // The time keeps a confirmation from covering a later outage, which would lose more.
     let down = draft
         .node(group.home)
@@ -548,69 +509,23 @@ fn failover_risks(
         format!(" (down since {})", rfc3339(it.status.since.wall))
     });
     let mut risks = vec![format!(
-        "{copy} on {node} replaces {home}{outage} as the home of {names}"
+        "the standby on {node} replaces {primary}{outage} as the primary of {}",
+        list(volumes)
     )];
-
-    let mut snapshots = volumes.iter().filter_map(|volume| {
-        Some((
-            volume,
-            state.snapshot_newer_than(volume, chosen.point.wall)?,
-        ))
-    });
-    if let Some((volume, snapshot)) = snapshots.next() {
-        risks.push(format!(
-            "the backup of {} is newer than the standby, so `skep volume restore --snapshot {:.8} \
-             --node {node} {}` loses less",
-            rfc3339(snapshot.time),
-            snapshot.id,
-            quoted(volume)
-        ));
-    }
-
-    let is_missing =
-        |it: &VolumeName| draft.volume_state(group.home, it) == Some(PathState::Missing);
-    let is_partly_missing = volumes.iter().any(is_missing) && !volumes.iter().all(is_missing);
 
     if !state.is_up(group.home) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
-    } else if is_partly_missing {
-        risks.push(format!(
-            "{home} lacks one of these volumes, so the standby gets no more changes of the others \
-             either: they stay on {home} as a kept copy"
-        ));
-    } else if let Some(disk) = failed_disks::of_group(draft, group)
-        && chosen.replication.kept.is_none()
-    {
-        risks.push(format!(
-            "{disk} on {home}: the standby first gets those changes, if they can be read"
-        ));
-    } else {
-        let name = group.name();
-        risks.push(format!(
-            "{home} is up: if its data is intact, `skep volume mv {name} {node}` loses nothing"
-        ));
     }
-
-    let has_lost_data = |it: &KeptCopy<'_>| {
-        matches!(it.kept.reason, KeptReason::Emptied | KeptReason::WentBack)
-            && !it.volumes.is_disjoint(volumes)
-    };
-    if state.kept_copies().iter().any(has_lost_data) {
-        risks.push(
-            "what the home has lost earlier is not in the standby: see `skep volume kept ls`"
-                .to_owned(),
-        );
-    }
-
     for missing in group.volumes.difference(volumes) {
         risks.push(format!(
-            "the standby lacks {}, which stays on {home}",
+            "the standby lacks {}, which stays on {primary}",
             missing.describe()
         ));
     }
-    if let Err(cause) = target::check_can_run(draft, group, *target) {
+    if let Err(cause) = target::check_can_run(draft, group, chosen.standby.node) {
         risks.push(format!("{node} {cause}"));
     }
+
     risks.extend(left_behind(draft, group));
     risks
 }

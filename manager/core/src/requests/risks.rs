@@ -16,9 +16,7 @@ use common::node::{Availability, Node};
 use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
-use common::volume::kept::Kept;
-use common::volume::replication::ReplicationStep;
-use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeKind, VolumeName};
+use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,18 +35,6 @@ pub enum Risk {
         service: String,
         instead: String,
         data: String,
-    },
-    #[error(
-        "{service} would start with {new} on {node}. If that folder was {old} before, it has old \
-         data: the current data is on {home}. To keep that, give the folder its old name again, \
-         and first run `skep volume mv {old} {node}`"
-    )]
-    MayBeKeptCopy {
-        service: Name,
-        new: VolumeName,
-        node: String,
-        old: VolumeName,
-        home: String,
     },
     #[error(
         "{service} would get an image again that has failed or was rolled \
@@ -78,26 +64,12 @@ pub enum Risk {
         to: String,
     },
     #[error(
-        "this does not use the standby on {node}, which becomes a kept copy: `skep volume failover \
+        "this does not use the standby on {node}, which becomes a snapshot: `skep volume failover \
          {volume}` does"
     )]
     StandbyNotUsed { volume: VolumeName, node: String },
-    #[error(
-        "{node} has a copy of {} that may have data that is nowhere else, and that skep no longer \
-         lists afterwards (see `skep volume inspect {volume}`)",
-        volume.describe()
-    )]
-    CopyRemoved { volume: VolumeName, node: String },
-    #[error(
-        "this removes the copy {} on {node}, {}, which may have data that is nowhere else",
-        kept.id,
-        kept.reason
-    )]
-    KeptCopyRemoved { kept: Kept, node: String },
-    #[error(
-        "this deletes the standby of {volumes} on {node}, which may have data that is nowhere else"
-    )]
-    StandbyRemoved { volumes: String, node: String },
+    #[error("this gives up {what} on {node}, which may have data that is nowhere else")]
+    DataGivenUp { what: String, node: String },
     #[error(
         "the update of {service} has failed, and a start would use that version: first deploy one \
          that works, or roll back"
@@ -227,54 +199,6 @@ pub fn of_moved_image_volumes(
         })
     };
     specs.iter().filter_map(risk).collect()
-}
-
-/// A new relative path that may be a kept copy, because the user has renamed the project's folder.
-#[derive(Debug)]
-pub struct RenamedFolder {
-    pub node: NodeId,
-    /// If the node still has something at this path, the copy has not moved, and there is no risk.
-    pub old_path: String,
-    pub risk: Risk,
-}
-
-/// A kept copy of `./data` stays in the project's folder. After a rename, the copy has a new path
-/// and the stack a new name, so only the rest of the mount can reveal it.
-pub fn of_renamed_folders(before: &State, after: &State, service: &Service) -> Vec<RenamedFolder> {
-    let mut volumes = homes::volumes_of_service(after, service);
-    volumes.retain(|it| it.source.is_relative && before.volume(&it.name).is_none());
-
-    let mut found = Vec::new();
-    for new in volumes {
-        let Some(node) = after.home(&new.name) else {
-            continue;
-        };
-        let is_same_mount = |old: &Volume| {
-            old.name.kind() == VolumeKind::Bind
-                && file_name(&old.name) == file_name(&new.name)
-                && old.owners.values().any(|it| it == new.source.target)
-        };
-
-        for old in before.volumes().filter(|it| is_same_mount(it)) {
-            if let Some(home) = old.home_node()
-                && before.kept_in_place(old, node).is_some()
-            {
-                let risk = Risk::MayBeKeptCopy {
-                    service: service.spec.name.clone(),
-                    new: new.name.clone(),
-                    node: lookup::node_name(before, node),
-                    old: old.name.clone(),
-                    home: before.describe_holder(&old.name, home),
-                };
-                found.push(RenamedFolder {
-                    node,
-                    old_path: old.name.source().to_owned(),
-                    risk,
-                });
-            }
-        }
-    }
-    found
 }
 
 fn of_stop(state: &State, id: ServiceId) -> Vec<Risk> {
@@ -408,9 +332,7 @@ impl Comparison<'_> {
 
             let node = lookup::node_name(before, *node);
             let risk = |volume: &VolumeName| Risk::HomeRemoved {
-                has_standby: before
-                    .replications_of(volume)
-                    .any(|it| it.step == ReplicationStep::Standby),
+                has_standby: before.standbys_of(volume).next().is_some(),
                 volume: volume.clone(),
                 node: node.clone(),
             };
@@ -430,12 +352,10 @@ impl Comparison<'_> {
                 to,
             }];
 
-            let standbys = before
-                .replications_of(volume)
-                .filter(|it| it.step == ReplicationStep::Standby);
+            let standbys = before.standbys_of(volume);
             risks.extend(standbys.map(|it| Risk::StandbyNotUsed {
                 volume: volume.clone(),
-                node: lookup::node_name(before, it.target),
+                node: lookup::node_name(before, it.node),
             }));
             return risks;
         }
@@ -445,18 +365,20 @@ impl Comparison<'_> {
     /// The copies that are no longer listed without the node. Any of them counts, because the home
     /// may have lost its data since the last sync.
     fn of_removed_copies(&self, node: NodeId) -> Vec<Risk> {
-        let replications = self
+        let standbys = self.before.standbys().filter(|it| it.node == node);
+        let snapshots = self
             .before
-            .replications()
-            .filter(|it| it.target == node && it.step != ReplicationStep::Removing);
-        let mut volumes: BTreeSet<&VolumeName> =
-            replications.map(|it| main_volume(&it.volumes)).collect();
+            .snapshots()
+            .filter(|it| it.node == node && it.is_listed());
+        let groups = standbys
+            .map(|it| &it.volumes)
+            .chain(snapshots.map(|it| &it.volumes));
+        let mut volumes = BTreeSet::from_iter(groups.map(main_volume));
 
         // What each node has for itself, such as a cache, is no copy of a service's data.
         for volume in self.before.volumes() {
             let name = &volume.name;
-            let is_copy = volume.is_data()
-                && (!volume.owners.is_empty() || self.before.is_former_home(name, node));
+            let is_copy = volume.is_data() && !volume.owners.is_empty();
             let is_dropped = volume.phase_on(node) == Some(VolumeHolderPhase::Kept)
                 && self.after.phase_on(name, node).is_none();
 
@@ -465,8 +387,8 @@ impl Comparison<'_> {
             }
         }
 
-        let risk = |volume: &VolumeName| Risk::CopyRemoved {
-            volume: volume.clone(),
+        let risk = |volume: &VolumeName| Risk::DataGivenUp {
+            what: format!("the copies of {}", volume.describe()),
             node: lookup::node_name(self.before, node),
         };
         volumes.into_iter().map(risk).collect()
@@ -657,10 +579,6 @@ impl Comparison<'_> {
         };
         slots.into_iter().filter_map(risk).collect()
     }
-}
-
-fn file_name(path: &VolumeName) -> Option<&str> {
-    path.source().rsplit('/').next()
 }
 
 /// Whether the service's containers have files at this path that a deployment has sent along.

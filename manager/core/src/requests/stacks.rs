@@ -7,7 +7,7 @@ mod plan;
 pub(crate) mod restore_points;
 pub(crate) mod takeover;
 
-pub use data_rollback::{find_point, roll_back_with_data};
+pub use data_rollback::roll_back_with_data;
 pub use deployment::{cancel, deploy, remove_jobs, roll_back, roll_out, stop};
 pub use plan::StackPlan;
 pub use restore_points::skip_restore_point;

@@ -1,19 +1,23 @@
 //! Requests for volumes: validated against the state and converted to changes.
 
-use crate::requests::kept_copies::node_of;
+use crate::planner::draft::Draft;
+use crate::planner::replications::expiry;
 use crate::requests::risks::Risk;
+use crate::requests::snapshots::list;
 use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::homes::{self, Tie};
 use crate::state::lookup::{self, NotFound};
-use crate::state::replications::ReplicationChange;
+use crate::state::snapshots::{Snapshot, SnapshotChange};
+use crate::state::standbys::StandbyChange;
+use crate::state::volume_groups;
 use common::NodeId;
 use common::command::VolumeRemoval;
 use common::container::VolumeMount;
 use common::service::Service;
-use common::volume::kept::Kept;
-use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::VolumeKind;
+use common::volume::lineage::Relation;
 use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
 
@@ -67,12 +71,15 @@ pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, 
     }
 }
 
-/// Makes the node the volume's home. It copies no data.
+/// Makes the node the volume's primary. It copies no data.
 pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
     let volume = find(state, given)?;
     let node = lookup::node(state, node)?.id;
-    if volume.home_node() == Some(node) && state.copies_in_doubt(&volume.name).is_empty() {
+    if volume.home_node() == Some(node) {
         return Ok(Vec::new());
+    }
+    if volume.name.kind() != VolumeKind::Device {
+        check_no_task_at_primary(state, volume)?;
     }
 
     let home = Home {
@@ -83,6 +90,24 @@ pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
         volume: volume.name.clone(),
         home,
     })])
+}
+
+/// Fails if a task on a node that is up may still write to the data that a user is replacing.
+fn check_no_task_at_primary(state: &State, volume: &Volume) -> Answer<()> {
+    let Some(primary) = volume.home_node().filter(|it| state.is_up(*it)) else {
+        return Ok(());
+    };
+
+    let name = &volume.name;
+    let volumes = [name.clone()].into();
+    match volume_groups::tasks_using(state, primary, &volumes).next() {
+        Some(task) => conflict(format!(
+            "{} uses {name} on {}: stop its service first, or move the data with `skep volume mv`",
+            lookup::slot_name(state, task),
+            lookup::node_name(state, primary)
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Removes all given volumes, or none if one is in use.
@@ -98,22 +123,7 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     for given in removal.volumes.iter().filter(|it| seen.insert(it.as_str())) {
         let volume = find(state, given)?;
 
-        // On a node with a standby and a kept copy, the first command removes only the latter.
-        let mut of_holders = Vec::new();
-        for node in &removal.nodes {
-            match standby_removals(state, volume, node) {
-                Some(removals) => {
-                    check_home_is_up(state, volume)?;
-                    changes.extend(removals);
-                }
-                None => of_holders.push(node.clone()),
-            }
-        }
-        if of_holders.is_empty() && !removal.nodes.is_empty() {
-            continue;
-        }
-
-        let nodes = holders(state, volume, &of_holders)?;
+        let nodes = holders(state, volume, &removal.nodes)?;
         if removal.forget && volume.home_node().is_some_and(|it| nodes.contains(&it)) {
             check_no_copy_in_place(state, volume)?;
         }
@@ -130,91 +140,66 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
     Ok(changes)
 }
 
-/// Returns what the `changes` of a removal give up beside the data in use.
+/// Returns what the `changes` of a removal give up beside the live data.
 ///
-/// Like Docker, skep does not ask before it removes a whole volume, unless a kept copy has other
-/// writes. Users remove single copies and forget volumes in an emergency, when any other copy may
-/// be all that is left.
-pub fn risks_of_removal(state: &State, removal: &VolumeRemoval, changes: &[Change]) -> Vec<Risk> {
+/// Like Docker, skep doesn't ask before it removes a volume, unless a snapshot has other data.
+/// Users remove single copies and forget volumes in an emergency, when any other copy may be all
+/// that is left.
+pub fn risks_of_removal(
+    draft: &Draft<'_>,
+    removal: &VolumeRemoval,
+    changes: &[Change],
+) -> Vec<Risk> {
+    let state = draft.state;
     let Ok(after) = state.dry_run(changes.to_vec()) else {
         return Vec::new();
     };
-    if removal.nodes.is_empty() && !removal.forget {
-        return removed_histories(state, &after);
-    }
 
     let mut risks = Vec::new();
-    for record in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
-        for node in record.holders.keys().copied() {
-            let stays = after.phase_on(&record.name, node) == Some(VolumeHolderPhase::Kept);
-            if let Some(kept) = state.kept_in_place(record, node)
-                && !stays
-            {
-                risks.push(Risk::KeptCopyRemoved {
-                    kept,
-                    node: state.holder_name(&record.name, node),
+    for snapshot in state.snapshots().filter(|it| it.is_listed()) {
+        let relation = snapshot
+            .content()
+            .map(|it| expiry::relation_to_live_data(draft, it));
+        let stays = after.snapshot(snapshot.id).is_some_and(Snapshot::is_listed);
+
+        if !stays && relation != Some(Relation::Ancestor) {
+            risks.push(Risk::DataGivenUp {
+                what: format!("snapshot {} of {}", snapshot.id, list(&snapshot.volumes)),
+                node: lookup::node_name(state, snapshot.node),
+            });
+        }
+    }
+    if removal.nodes.is_empty() && !removal.forget {
+        return risks;
+    }
+
+    for volume in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
+        let name = &volume.name;
+        for node in volume.holders.keys().copied() {
+            let stays = after.phase_on(name, node) == Some(VolumeHolderPhase::Kept);
+            if !stays && state.is_unused_beside_home(volume, node) && !volume.is_leaving(node) {
+                risks.push(Risk::DataGivenUp {
+                    what: format!("the files of {}", name.describe()),
+                    node: state.holder_name(name, node),
                 });
             }
         }
 
-        for standby in standbys(state, record) {
-            let volume = record.name.clone();
-            let node = lookup::node_name(state, standby.target);
-            let step = after.replication(standby.id).map(|it| it.step);
-
-            if step == Some(ReplicationStep::Removing) {
-                let names: Vec<&str> = standby.volumes.iter().map(VolumeName::as_str).collect();
-                let volumes = names.join(", ");
-                risks.push(Risk::StandbyRemoved { volumes, node });
-            } else if step == Some(ReplicationStep::Kept) {
-                risks.push(Risk::StandbyNotUsed { volume, node });
-            }
+        for standby in state
+            .standbys_of(name)
+            .filter(|it| after.standby(it.id).is_none())
+        {
+            risks.push(Risk::StandbyNotUsed {
+                volume: name.clone(),
+                node: lookup::node_name(state, standby.node),
+            });
         }
     }
     risks
 }
 
-/// Returns a risk for each removed copy from which the data in use does not descend.
-fn removed_histories(before: &State, after: &State) -> Vec<Risk> {
-    let remaining = after.kept_copies();
-    let mut removed = before.kept_copies();
-    removed.retain(|copy| {
-        !remaining
-            .iter()
-            .any(|it| it.kept.id == copy.kept.id && it.volumes == copy.volumes)
-    });
-
-    removed
-        .iter()
-        .filter(|it| !it.is_ancestor(before))
-        .map(|it| Risk::KeptCopyRemoved {
-            kept: it.kept,
-            node: node_of(before, it),
-        })
-        .collect()
-}
-
-/// Returns the changes that remove the node's standbys, if it has nothing else of the volume.
-fn standby_removals(state: &State, volume: &Volume, node: &str) -> Option<Vec<Change>> {
-    let node = lookup::node(state, node).ok()?.id;
-    if volume.holders.contains_key(&node) {
-        return None;
-    }
-
-    let on_node = standbys(state, volume).filter(|it| it.target == node);
-    let remove = |it| ReplicationChange::step(it, ReplicationStep::Removing);
-    let removals: Vec<Change> = on_node.map(remove).collect();
-    (!removals.is_empty()).then_some(removals)
-}
-
-fn standbys<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Replication> {
-    state
-        .replications_of(&volume.name)
-        .filter(|it| it.step == ReplicationStep::Standby)
-}
-
-/// Returns the changes that delete the standbys and kept copies of volumes that a user removes from
-/// all nodes. A copy stays if it also has a volume that is not removed.
+/// Returns the changes that delete the standbys and snapshots of volumes that a user removes from
+/// all nodes. One stays if it also has a volume that is not removed.
 fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> {
     let is_removed = |name: &VolumeName| {
         let has_holder = state
@@ -223,58 +208,48 @@ fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> 
         removed.contains(name) || (!has_holder && state.services_with_volume(name).next().is_none())
     };
 
-    state
-        .replications()
-        .filter(|it| matches!(it.step, ReplicationStep::Standby | ReplicationStep::Kept))
-        .filter(|it| {
-            it.volumes.iter().any(|name| removed.contains(name))
-                && it.volumes.iter().all(is_removed)
-        })
-        .map(|it| ReplicationChange::step(it, ReplicationStep::Removing))
-        .collect()
-}
+    let goes = |volumes: &BTreeSet<VolumeName>| {
+        volumes.iter().any(|it| removed.contains(it)) && volumes.iter().all(is_removed)
+    };
 
-/// Fails if a standby may be all that is left of the data.
-fn check_home_is_up(state: &State, volume: &Volume) -> Answer<()> {
-    if volume.home_node().is_some_and(|it| state.is_up(it)) {
-        return Ok(());
+    let mut changes = Vec::new();
+    for standby in state.standbys().filter(|it| goes(&it.volumes)) {
+        changes.push(StandbyChange::Retire(standby.id).into());
+        changes.push(SnapshotChange::Remove(standby.id).into());
     }
-
-    let name = &volume.name;
-    conflict(format!(
-        "the home of {name} is down, so its standby may be all that is left: `skep status` says \
-         whether it can take over"
-    ))
+    for snapshot in state
+        .snapshots()
+        .filter(|it| it.is_listed() && goes(&it.volumes))
+    {
+        changes.push(SnapshotChange::Remove(snapshot.id).into());
+    }
+    changes
 }
 
-/// Fails if another node has the volume. One without a home gets the node that has it, so that
-/// copy would silently replace the data that a user gives up.
+/// Fails if another node has the volume. One without a primary gets the node that has it, so those
+/// files would silently replace the data that a user gives up.
 fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
     let name = &volume.name;
-    let Some((node, kept)) = copy_in_place(state, volume) else {
+    let Some(node) = copy_in_place(state, volume) else {
         return Ok(());
     };
 
     let node = lookup::node_name(state, node);
-    let id = kept.id;
-    let way_on = match standbys(state, volume).next() {
-        Some(_) => format!("use the standby instead with `skep volume failover {name}`"),
-        None => format!("use it with `skep volume kept use {id}`"),
-    };
     conflict(format!(
-        "{node} has a kept copy of {name}, {}, which tasks would start with: {way_on}, or first \
-         remove that copy with `skep volume kept rm {id}`",
-        kept.reason
+        "{node} has other files as {name}, which tasks would start with: use them with `skep volume \
+         update --home {node} {name}`, or first run `skep volume rm --node {node} {name}`"
     ))
 }
 
-/// Returns a kept copy with which tasks would start if the volume had no home, and its node.
-pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<(NodeId, Kept)> {
-    let mut reachable = volume
-        .holders
-        .keys()
-        .filter(|it| state.is_up(**it) && state.is_unused_beside_home(volume, **it));
-    reachable.find_map(|it| Some((*it, state.kept_in_place(volume, *it)?)))
+/// Returns a node with files that tasks would start with if the volume had no primary.
+pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<NodeId> {
+    let has_files = |node: &NodeId| {
+        volume.phase_on(*node) == Some(VolumeHolderPhase::Kept)
+            && volume.name.kind() != VolumeKind::Device
+            && state.is_up(*node)
+            && state.is_unused_beside_home(volume, *node)
+    };
+    volume.holders.keys().copied().find(has_files)
 }
 
 /// Returns the change that sends the service's new data to the node on which the user deploys. A

@@ -113,7 +113,9 @@ impl State {
             }
             Change::Config(change) => self.change_config(change),
             Change::Volume(change) => self.change_volume(change),
-            Change::Replication(change) => self.change_replication(change),
+            Change::Standby(change) => self.change_standby(change),
+            Change::Snapshot(change) => self.change_snapshot(change),
+            Change::VolumeOperation(change) => self.change_volume_operation(change),
             Change::Backup(change) => self.change_backups(change),
             Change::Network(change) => self.change_network(change),
             Change::AddNode(node) => self.add_node(node),

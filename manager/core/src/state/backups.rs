@@ -162,11 +162,6 @@ impl Backups {
         newest_first.filter(|it| it.volumes.contains(volume))
     }
 
-    pub(super) fn time_of(&self, id: &BackupId) -> Option<WallTime> {
-        let snapshot = self.snapshots.iter().find(|it| it.id == *id)?;
-        Some(snapshot.time)
-    }
-
     /// Returns the last of the earlier targets that has data of the volume.
     pub fn former_location_of(&self, volume: &VolumeName) -> Option<&Location> {
         let has_data = |it: &Backup| it.volumes.contains(volume) && !it.empty.contains(volume);
@@ -363,48 +358,10 @@ impl State {
         &names - &self.excluded_from_backups()
     }
 
-    /// Whether the snapshot has writes to the volume that a user has undone since, such as those of
-    /// a bad upgrade.
-    ///
-    /// A user may go back several times, and so also return to writes that were undone. So this
-    /// follows the data in use into the past, and leaves out what has happened to other data.
-    pub(crate) fn has_undone_writes(&self, snapshot: &Backup, volume: &VolumeName) -> bool {
-        let recorded = self.volume(volume).into_iter();
-        let newest_first = recorded.flat_map(|it| &it.undone_writes).rev();
-
-        let mut followed_until = WallTime(u64::MAX);
-        for undone in newest_first {
-            if undone.undone_at >= followed_until {
-                continue;
-            }
-            if undone.after < snapshot.time && snapshot.time < undone.undone_at {
-                return true;
-            }
-            followed_until = undone.after;
-        }
-        false
-    }
-
-    /// Returns the snapshot that comes closest to the data that the volume should have.
+    /// Returns the newest backup in which the volume has data.
     pub(crate) fn best_snapshot<'a>(&'a self, volume: &'a VolumeName) -> Option<&'a Backup> {
-        let with_data = || {
-            let snapshots = self.backups().snapshots_of(volume);
-            snapshots.filter(|it| !it.empty.contains(volume))
-        };
-
-        with_data()
-            .find(|it| !self.has_undone_writes(it, volume))
-            .or_else(|| with_data().next())
-    }
-
-    /// Returns the best snapshot if it has writes that a copy from this time lacks.
-    pub(crate) fn snapshot_newer_than<'a>(
-        &'a self,
-        volume: &'a VolumeName,
-        time: WallTime,
-    ) -> Option<&'a Backup> {
-        let best = self.best_snapshot(volume)?;
-        (best.time > time && !self.has_undone_writes(best, volume)).then_some(best)
+        let mut snapshots = self.backups().snapshots_of(volume);
+        snapshots.find(|it| !it.empty.contains(volume))
     }
 
     /// Returns the newest snapshot with writes that the last automatic failover has lost, until a
@@ -430,7 +387,7 @@ impl State {
         };
 
         let mut expired = settings.retention.expired(&self.backups().snapshots);
-        expired.retain(|it| !self.is_part_of_restore_point(&PointCopy::Snapshot(it.clone())));
+        expired.retain(|it| !self.is_part_of_restore_point(&PointCopy::Backup(it.clone())));
 
         for volume in self.volumes() {
             if let Some(snapshot) = self.snapshot_with_lost_writes(&volume.name) {
@@ -647,7 +604,7 @@ impl State {
         backups.record(part, result, now);
 
         if let Some(snapshot) = &result.snapshot {
-            self.add_snapshot_to_points(run, snapshot);
+            self.add_backup_to_points(run, snapshot);
         }
         Ok(())
     }

@@ -9,10 +9,12 @@ use crate::state::deployments::DeploymentChange;
 use crate::state::domains::DomainChange;
 use crate::state::git::GitChange;
 use crate::state::rebalancing::RebalancingChange;
-use crate::state::replications::ReplicationChange;
 use crate::state::restore_points::PointChange;
 use crate::state::schedule::ScheduleChange;
+use crate::state::snapshots::SnapshotChange;
+use crate::state::standbys::StandbyChange;
 use crate::state::thefts::TheftChange;
+use crate::state::volume_operations::OperationChange;
 use common::cluster::{CertificateAuthority, Cluster, KeyDigest};
 use common::config::ConfigObject;
 use common::image::registry::{Registry, RegistryLogin};
@@ -26,9 +28,7 @@ use common::stack::ComposeFile;
 use common::task::{DesiredState, Observation, Task};
 use common::volume::VolumeInstance;
 use common::volume::{Home, VolumeName, VolumeOptions};
-use common::{
-    ConfigId, Name, NetworkId, NodeId, ReplicationId, ServiceId, Stamp, TaskId, Timestamp, Version,
-};
+use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -238,8 +238,9 @@ pub enum Change {
     },
     /// Changes alerts and their receivers.
     Alert(AlertChange),
-    /// Changes standbys, moves and failovers of volumes.
-    Replication(ReplicationChange),
+    Standby(StandbyChange),
+    Snapshot(SnapshotChange),
+    VolumeOperation(OperationChange),
     Backup(BackupChange),
     /// Changes the certificates of domains, and the settings of the proxies.
     Domain(DomainChange),
@@ -323,26 +324,6 @@ pub enum VolumeChange {
         volume: VolumeName,
         node: NodeId,
         instance: VolumeInstance,
-    },
-    /// A container outside the cluster, or a task of a node without a leader, may have written to
-    /// the kept copy. So that must not expire.
-    UsedOutside { volume: VolumeName, node: NodeId },
-    /// The home may have started from an image of its card that is older than the last move. So the
-    /// copies from before no longer expire.
-    HomeForgotMove { volume: VolumeName },
-    /// The node has reported what it has, for the first time since a recovery of the cluster.
-    Searched {
-        node: NodeId,
-        /// The volumes whose homes are elsewhere.
-        found: BTreeSet<VolumeName>,
-        /// The standbys that it has installed or deleted in the time that the state lacks.
-        used_up: BTreeSet<ReplicationId>,
-    },
-    /// The node has a standby, or a former one, from the time that a recovered state lacks.
-    CopyFound {
-        id: ReplicationId,
-        node: NodeId,
-        volumes: BTreeSet<VolumeName>,
     },
 }
 

@@ -13,7 +13,7 @@ use common::service::{Service, ServicePhase, ServiceSpec};
 use common::stack::{ComposeFile, ServiceRevision};
 use common::task::DesiredState;
 use common::volume::VolumeName;
-use common::{Name, NodeId, ServiceId, Version};
+use common::{Name, NodeId, ServiceId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,8 +50,8 @@ pub struct DataRollback {
     /// The version of the stack that starts afterwards.
     pub stack_version: u32,
     pub volumes: BTreeSet<VolumeName>,
-    /// The last log entry before the restores.
-    pub requested_at: Version,
+    /// The restores give the volumes this epoch.
+    pub epoch: u64,
 }
 
 /// What the leader deploys once all migrations have succeeded.
@@ -207,7 +207,6 @@ impl State {
                 let step = self.deployment(stack).map(|it| &it.step);
                 if matches!(step, Some(DeploymentStep::DataRollback(_))) {
                     self.prevent_automatic_rollbacks(revisions)?;
-                    self.points_mut(stack).is_last_outdated = true;
                 }
                 self.end_migration(stack, number, DeploymentStep::Rollout(revisions.clone()))?;
             }

@@ -11,11 +11,13 @@ use crate::state::deployments::{DeploymentChange, DeploymentStep};
 use crate::state::domains::DomainChange;
 use crate::state::git::GitChange;
 use crate::state::rebalancing::RebalancingChange;
-use crate::state::replications::ReplicationChange;
 use crate::state::restore_points::PointChange;
 use crate::state::schedule::ScheduleChange;
+use crate::state::snapshots::SnapshotChange;
+use crate::state::standbys::StandbyChange;
 use crate::state::thefts::TheftChange;
 use crate::state::volume_groups::main_volume;
+use crate::state::volume_operations::{OperationChange, OperationKind};
 use crate::state::{State, lookup};
 use common::cluster::event::{ClusterEvent, ObjectKind};
 use common::config::{ConfigKind, ConfigObject};
@@ -25,11 +27,12 @@ use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
 use common::task::Failure;
 use common::time::calendar::rfc3339;
-use common::volume::kept::KeptReason;
-use common::volume::replication::ReplicationStep;
+use common::volume::VolumeName;
+use common::volume::replication::RestoreSource;
 use common::volume::standby::StandbyPolicy;
 use common::{Name, NetworkId, NodeId, ServiceId, TaskId, Version};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -190,7 +193,9 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::Config(change) => of_config(state, change)?,
         Change::Network(change) => of_network(state, change)?,
         Change::Volume(change) => of_volume(state, change)?,
-        Change::Replication(change) => of_replication(state, change)?,
+        Change::Standby(change) => of_standby(state, change)?,
+        Change::Snapshot(change) => of_snapshot(state, change)?,
+        Change::VolumeOperation(change) => of_volume_operation(state, change)?,
         Change::Backup(change) => of_backup(change)?,
         Change::AddNode(node) => entry(Node, "join", &node.name).with(node.spec.role),
         Change::SetNodeSpec { node, spec, .. } => of_node_spec(state, *node, spec)?,
@@ -370,23 +375,6 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             entry(ObjectKind::Service, "update", service)
                 .with(format!("shares its data with the container {container}"))
         }
-        VolumeChange::UsedOutside { volume, node } => {
-            let node = lookup::node_name(state, *node);
-            entry(ObjectKind::Volume, "keep", volume)
-                .with(format!("the copy on {node}, which may have new writes"))
-        }
-        VolumeChange::HomeForgotMove { volume } => entry(ObjectKind::Volume, "keep", volume)
-            .with("all copies, because the home may have started from an old image of its card"),
-        VolumeChange::Searched { node, found, .. }
-        | VolumeChange::CopyFound {
-            node,
-            volumes: found,
-            ..
-        } => {
-            let node = lookup::node_name(state, *node);
-            entry(ObjectKind::Volume, "keep", found.first()?)
-                .with(format!("the copy on {node}, {}", KeptReason::Recovered))
-        }
         VolumeChange::DeployedOn { .. }
         | VolumeChange::Found { .. }
         | VolumeChange::Filled { .. }
@@ -396,108 +384,99 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
     })
 }
 
-fn of_replication(state: &State, change: &ReplicationChange) -> Option<Entry> {
-    let event = |action, volumes| entry(ObjectKind::Volume, action, main_volume(volumes));
+/// Returns `None` without volumes. A change is described before it is checked.
+fn of_group(action: &'static str, volumes: &BTreeSet<VolumeName>) -> Option<Entry> {
+    volumes.first()?;
+    Some(entry(ObjectKind::Volume, action, main_volume(volumes)))
+}
+
+fn of_standby(state: &State, change: &StandbyChange) -> Option<Entry> {
     let name_of = |node: NodeId| lookup::node_name(state, node);
-    let way = |source, target| format!("from {} to {}", name_of(source), name_of(target));
     let describe = |policy: &Option<StandbyPolicy>| match policy {
         Some(policy) => policy.to_string(),
         None => "no policy for standbys".to_owned(),
     };
 
     Some(match change {
-        // A change is described before it is checked, and this one will be refused.
-        ReplicationChange::Create { volumes, .. } | ReplicationChange::Restore { volumes, .. }
-            if volumes.is_empty() =>
-        {
-            return None;
+        StandbyChange::Create { volumes, node, .. } => {
+            of_group("standby", volumes)?.with(format!("on {}", name_of(*node)))
         }
-        ReplicationChange::Restore {
-            volumes,
-            target,
-            restore,
-            ..
-        } => {
-            let detail = format!("snapshot {:.8} on {}", restore.snapshot, name_of(*target));
-            event("restore", volumes).with(detail)
+        StandbyChange::Retire(id) => {
+            let standby = state.standby(*id)?;
+            let detail = format!("the standby on {}, as snapshot {id}", name_of(standby.node));
+            of_group("retire", &standby.volumes)?.with(detail)
         }
-        ReplicationChange::Create {
-            volumes,
-            source,
-            target,
-            standby,
-            ..
-        } => match standby {
-            Some(_) => event("standby", volumes).with(format!("on {}", name_of(*target))),
-            None => event("move", volumes).with(way(*source, *target)),
-        },
-        ReplicationChange::SetStep { id, step, .. } => {
-            let replication = state.replication(*id)?;
-            let event = |action| event(action, &replication.volumes);
-            let way = way(replication.source, replication.target);
-
-            let node = name_of(replication.target);
-            let copy = match replication.kept {
-                Some(kept) => format!("the kept copy {id} on {node}, {}", kept.reason),
-                None => format!("the standby on {node}"),
-            };
-
-            match step {
-                ReplicationStep::Copying => event("move").with(way),
-                ReplicationStep::Fencing(_) if replication.restore.is_some() => return None,
-                ReplicationStep::Fencing(_) if replication.kept.is_some() => {
-                    event("use").with(copy)
-                }
-                ReplicationStep::Fencing(_) => event("failover").with(way),
-                ReplicationStep::Removing => event("remove").with(copy),
-                ReplicationStep::Standby
-                | ReplicationStep::Stopping
-                | ReplicationStep::Finishing
-                | ReplicationStep::Downloading
-                | ReplicationStep::LastSync(_)
-                | ReplicationStep::Promoting(_)
-                | ReplicationStep::Kept => return None,
-            }
-        }
-        ReplicationChange::Complete { id, .. } => {
-            let replication = state.replication(*id)?;
-            let detail = format!("home {}", name_of(replication.target));
-            event("complete", &replication.volumes).with(detail)
-        }
-        ReplicationChange::FinishRescue { id, .. } => {
-            let replication = state.replication(*id)?;
-            let rescue = replication.rescue.as_ref()?;
-            let node = name_of(replication.target);
-            let detail = format!(
-                "the copy {} on {node}, {}",
-                rescue.kept_as,
-                rescue.loss.reason()
-            );
-            event("keep", &rescue.loss.volumes).with(detail)
-        }
-        ReplicationChange::Abort { id, reason, .. } => {
-            event("abort", &state.replication(*id)?.volumes).with(reason)
-        }
-        ReplicationChange::AcceptLostWrites(volume) => {
-            entry(ObjectKind::Volume, "accept", volume).with("the writes that a failover has lost")
-        }
-        ReplicationChange::SetVolumePolicy { volume, policy } => {
+        StandbyChange::SetVolumePolicy { volume, policy } => {
             entry(ObjectKind::Volume, "update", volume).with(describe(policy))
         }
-        ReplicationChange::SetDefaultPolicy(policy) => {
+        StandbyChange::SetDefaultPolicy(policy) => {
             entry(ObjectKind::Cluster, "update", "volumes").with(describe(policy))
         }
-        ReplicationChange::GiveUpDrain(node) => entry(ObjectKind::Node, "abort", name_of(*node))
+        StandbyChange::Configure { .. }
+        | StandbyChange::SetBehind { .. }
+        | StandbyChange::OrderLeases { .. }
+        | StandbyChange::ConfirmLeases { .. } => return None,
+    })
+}
+
+fn of_snapshot(state: &State, change: &SnapshotChange) -> Option<Entry> {
+    let id = match change {
+        SnapshotChange::Remove(id) => id,
+        SnapshotChange::Request { .. }
+        | SnapshotChange::Archive { .. }
+        | SnapshotChange::Record { .. }
+        | SnapshotChange::Drop { .. } => return None,
+    };
+
+    let snapshot = state.snapshot(*id)?;
+    let node = lookup::node_name(state, snapshot.node);
+    let detail = format!("snapshot {id} on {node} ({})", snapshot.kind);
+    Some(of_group("remove", &snapshot.volumes)?.with(detail))
+}
+
+fn of_volume_operation(state: &State, change: &OperationChange) -> Option<Entry> {
+    let name_of = |node: NodeId| lookup::node_name(state, node);
+
+    Some(match change {
+        OperationChange::Start {
+            kind,
+            volumes,
+            target,
+            ..
+        } => {
+            let target = name_of(*target);
+            let way = || {
+                Some(format!(
+                    "from {} to {target}",
+                    name_of(state.common_home(volumes)?)
+                ))
+            };
+            match kind {
+                OperationKind::Move => of_group("move", volumes)?.with(way()?),
+                OperationKind::Failover(_) => of_group("failover", volumes)?.with(way()?),
+                OperationKind::Restore(restore) => {
+                    let source = match &restore.source {
+                        RestoreSource::Snapshot(id) => format!("snapshot {id}"),
+                        RestoreSource::Backup(id) => format!("backup {id:.8}"),
+                    };
+                    of_group("restore", volumes)?.with(format!("{source} on {target}"))
+                }
+            }
+        }
+        OperationChange::Complete { id, .. } => {
+            let operation = state.volume_operation(*id)?;
+            let detail = format!("primary {}", name_of(operation.target));
+            of_group("complete", &operation.volumes)?.with(detail)
+        }
+        OperationChange::Abort { id, reason, .. } => {
+            of_group("abort", &state.volume_operation(*id)?.volumes)?.with(reason)
+        }
+        OperationChange::AcceptLoss { volumes, .. } => {
+            of_group("accept", volumes)?.with("the live data, with whatever it lacks")
+        }
+        OperationChange::GiveUpDrain(node) => entry(ObjectKind::Node, "abort", name_of(*node))
             .with("the drain: it has got other data"),
-        ReplicationChange::Configure { .. }
-        | ReplicationChange::Keep { .. }
-        | ReplicationChange::KeepInPlace { .. }
-        | ReplicationChange::StartRescue { .. }
-        | ReplicationChange::Drop { .. }
-        | ReplicationChange::SetBehind { .. }
-        | ReplicationChange::OrderLeases { .. }
-        | ReplicationChange::ConfirmLeases { .. }
-        | ReplicationChange::RequestDrain(_) => return None,
+        OperationChange::Advance { .. } | OperationChange::RequestDrain(_) => return None,
     })
 }
 
@@ -678,7 +657,7 @@ fn of_restore_point(stack: &Name, change: PointChange) -> Option<Entry> {
         PointChange::Finish { .. } => "save",
         PointChange::Skip => "skip",
     };
-    Some(entry(ObjectKind::Stack, action, stack).with("restore point"))
+    Some(entry(ObjectKind::Stack, action, stack).with("snapshot before the upgrade"))
 }
 
 fn of_domain(change: &DomainChange) -> Option<Entry> {

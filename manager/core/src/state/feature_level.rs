@@ -53,7 +53,9 @@ fn feature_level(change: &Change) -> u32 {
         | Change::SetJoinSecret { .. }
         | Change::Config(_)
         | Change::Volume(_)
-        | Change::Replication(_)
+        | Change::Standby(_)
+        | Change::Snapshot(_)
+        | Change::VolumeOperation(_)
         | Change::Backup(_)
         | Change::Theft(_)
         | Change::Domain(_)

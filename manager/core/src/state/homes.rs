@@ -70,7 +70,7 @@ impl TaskVolume<'_> {
 
     /// Whether the task must not run, because the volume is changing its home.
     pub(crate) fn is_stopped_for_move(&self, state: &State) -> bool {
-        self.tie.sets_home() && state.stopping_replication(&self.name).is_some()
+        self.tie.sets_home() && state.stopping_operation(&self.name).is_some()
     }
 
     /// With the policy `strict`, a user declares such a path as data.

@@ -1,30 +1,27 @@
-//! Restore points: the data of a stack from just before one of its images has changed.
+//! The snapshots of a stack's data from just before one of its images has changed.
 //!
 //! Any new image may migrate data, also one without a volume, through the database. So the
-//! deployment waits until the point is saved.
-//!
-//! A point has no storage of its own. Each of its parts names a snapshot of the backups, or a kept
-//! copy on the node of a standby.
-//!
-//! Each point stays for its whole time, because skep cannot know which upgrade has ruined the data.
+//! deployment waits until they are saved. A *restore point* ties them to the version of the stack
+//! that has written the data. Each of its parts names a backup, or a snapshot on a standby's node.
 
 use crate::state::State;
 use crate::state::backups::BackupPart;
 use crate::state::change::Change;
 use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::snapshots::{Snapshot, SnapshotState};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::backup::{Backup, BackupId};
-use common::service::{Service, ServiceSpec, TaskSpec};
-use common::volume::kept::{KEPT_FOR, KeptReason};
-use common::volume::replication::Replication;
+use common::service::{Service, TaskSpec};
 use common::volume::{VolumeHolderPhase, VolumeName};
-use common::{Name, NodeId, ReplicationId, ServiceId, Stamp, Timestamp};
+use common::{Name, NodeId, ServiceId, SnapshotId, Stamp, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-/// With so many full copies of some data, its next upgrade waits until one is gone.
-pub(crate) const FULL_COPIES_MAX: usize = 5;
+/// The backups from before earlier upgrades outlast the retention for this long, because it may
+/// take days to notice which upgrade has ruined the data.
+const BACKUPS_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The restore points of one stack, including the one that is being saved.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,20 +30,15 @@ pub struct RestorePoints {
     pub saved: Vec<RestorePoint>,
     /// Those from before `stack rm`. Their versions are gone, but their snapshots must stay.
     pub former: Vec<RestorePoint>,
-    /// Since the last one was saved, data was rolled back, or an upgrade has skipped its point.
-    pub is_last_outdated: bool,
     pub saving: Option<RestorePoint>,
 }
 
 /// The data of a stack from just before one of its images has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestorePoint {
-    pub number: u32,
     /// The version of the stack that has written the data.
     pub stack_version: u32,
     pub since: Stamp,
-    /// The previous upgrade has failed or was taken back, and may have changed the data already.
-    pub is_retry: bool,
     pub saved_at: Option<Timestamp>,
     pub parts: Vec<PointPart>,
 }
@@ -58,16 +50,16 @@ pub struct PointPart {
     pub copy: PointCopy,
 }
 
-/// The snapshot or kept copy with the data of a part, or which of them the part waits for.
+/// The backup or snapshot with the data of a part, or which of them the part waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PointCopy {
     /// The run of the backups with this number has begun too early to count.
-    AwaitsSnapshot {
+    AwaitsBackup {
         after_run: u64,
     },
-    Snapshot(BackupId),
+    Backup(BackupId),
     AwaitsStandby,
-    Kept(ReplicationId),
+    Snapshot(SnapshotId),
 }
 
 /// A change to the restore points of a stack.
@@ -96,20 +88,24 @@ impl RestorePoints {
             saved_at: Some(now),
             ..point
         });
-        self.is_last_outdated = false;
     }
 }
 
 impl RestorePoint {
-    /// After that, its snapshots and copies are removed like any others.
+    /// After that, its backups expire like any others.
     pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
-        self.saved_at.is_some_and(|it| now.since(it) > KEPT_FOR)
+        self.saved_at
+            .is_some_and(|it| now.since(it) > BACKUPS_KEPT_FOR)
     }
 }
 
 impl PointPart {
     pub(crate) fn name(&self) -> &VolumeName {
         volume_groups::main_volume(&self.volumes)
+    }
+
+    fn awaits_snapshot_of(&self, volumes: &BTreeSet<VolumeName>) -> bool {
+        self.copy == PointCopy::AwaitsStandby && self.volumes.is_subset(volumes)
     }
 
     pub(crate) fn backup_part(&self) -> BackupPart {
@@ -137,20 +133,17 @@ impl State {
             .map_or(&[], |it| &it.saved)
     }
 
-    pub(crate) fn point_of_last_upgrade(&self, stack: &Name) -> Option<&RestorePoint> {
-        let points = self
-            .tables
-            .restore_points
-            .get(stack)
-            .filter(|it| !it.is_last_outdated)?;
-        let last = points.saved.last()?;
-        (!last.has_expired(self.clock().at)).then_some(last)
+    /// Whether this has the data from before the last upgrade of a stack, which never expires.
+    pub(crate) fn is_from_last_upgrade(&self, copy: &PointCopy) -> bool {
+        let all = self.tables.restore_points.values();
+        let mut last = all.flat_map(|it| it.saved.last().into_iter().chain(&it.saving));
+        last.any(|point| point.parts.iter().any(|it| it.copy == *copy))
     }
 
     /// Returns the point of the last upgrade, if that has given this service its image.
     pub(crate) fn point_before_upgrade_of(&self, service: &Service) -> Option<&RestorePoint> {
         let stack = service.spec.stack.as_ref()?;
-        let point = self.point_of_last_upgrade(stack)?;
+        let point = self.restore_points(stack).last()?;
 
         let mut versions = self.stack_history(stack).iter();
         let version = versions.find(|it| it.number == point.stack_version)?;
@@ -162,35 +155,18 @@ impl State {
         has_other_image(&before.task, &service.spec.task).then_some(point)
     }
 
-    /// Returns the points whose snapshots and copies all exist. A rollback uses up a kept copy.
+    /// Returns the points whose snapshots and backups all exist.
     pub(crate) fn usable_points(&self, stack: &Name) -> Vec<&RestorePoint> {
         let exists = |copy: &PointCopy| match copy {
-            PointCopy::Snapshot(id) => self.backups().snapshots.iter().any(|it| it.id == *id),
-            PointCopy::Kept(id) => self
-                .kept_copies()
-                .iter()
-                .any(|it| it.kept.id == *id && it.replication.is_some()),
-            PointCopy::AwaitsSnapshot { .. } | PointCopy::AwaitsStandby => false,
+            PointCopy::Backup(id) => self.backups().snapshots.iter().any(|it| it.id == *id),
+            PointCopy::Snapshot(id) => self.snapshot(*id).is_some_and(Snapshot::is_listed),
+            PointCopy::AwaitsBackup { .. } | PointCopy::AwaitsStandby => false,
         };
 
         let points = self.restore_points(stack).iter();
         points
             .filter(|point| point.parts.iter().all(|it| exists(&it.copy)))
             .collect()
-    }
-
-    /// Whether the stack runs the same images as before its last upgrade.
-    fn is_back_before_upgrade(&self, stack: &Name) -> bool {
-        let images = |specs: &[ServiceSpec]| {
-            Vec::from_iter(specs.iter().map(|it| it.task.container.image.clone()))
-        };
-
-        let number = self.point_of_last_upgrade(stack).map(|it| it.stack_version);
-        let before = self
-            .stack_history(stack)
-            .iter()
-            .find(|it| Some(it.number) == number);
-        before.is_some_and(|it| images(&it.services) == images(&self.stack_specs(stack)))
     }
 
     pub fn point_being_saved(&self, stack: &Name) -> Option<&RestorePoint> {
@@ -210,20 +186,20 @@ impl State {
     }
 
     pub(crate) fn is_part_of_restore_point(&self, copy: &PointCopy) -> bool {
-        self.tables
-            .restore_points
-            .values()
-            .flat_map(|it| it.saved.iter().chain(&it.former).chain(&it.saving))
-            .filter(|it| !it.has_expired(self.clock().at))
-            .any(|point| point.parts.iter().any(|it| it.copy == *copy))
+        self.is_from_last_upgrade(copy)
+            || self
+                .tables
+                .restore_points
+                .values()
+                .flat_map(|it| it.saved.iter().chain(&it.former).chain(&it.saving))
+                .filter(|it| !it.has_expired(self.clock().at))
+                .any(|point| point.parts.iter().any(|it| it.copy == *copy))
     }
 
-    pub(crate) fn has_room_for_full_copy(&self, volumes: &BTreeSet<VolumeName>) -> bool {
-        let mut copies = self.kept_copies();
-        copies.retain(|it| {
-            it.kept.reason == KeptReason::Upgraded && !it.volumes.is_disjoint(volumes)
-        });
-        copies.len() < FULL_COPIES_MAX
+    /// Whether an upgrade waits until a standby is asked for a snapshot of these volumes.
+    pub(crate) fn upgrade_awaits_snapshot_of(&self, volumes: &BTreeSet<VolumeName>) -> bool {
+        let mut parts = self.points_being_saved().flat_map(|(_, it)| &it.parts);
+        parts.any(|it| it.awaits_snapshot_of(volumes))
     }
 
     /// Returns the parts for which no run of the backups has begun yet.
@@ -232,7 +208,7 @@ impl State {
 
         self.points_being_saved()
             .flat_map(|(_, it)| &it.parts)
-            .filter(|it| it.copy == PointCopy::AwaitsSnapshot { after_run })
+            .filter(|it| it.copy == PointCopy::AwaitsBackup { after_run })
             .map(PointPart::backup_part)
             .collect()
     }
@@ -248,7 +224,7 @@ impl State {
         let parts = self
             .points_being_saved()
             .flat_map(|(_, it)| &it.parts)
-            .filter(|it| matches!(it.copy, PointCopy::AwaitsSnapshot { .. }));
+            .filter(|it| matches!(it.copy, PointCopy::AwaitsBackup { .. }));
         for part in parts.filter(|it| it.name() == volume) {
             for group in &groups {
                 if group.home == joined.home && !group.volumes.is_disjoint(&part.volumes) {
@@ -299,7 +275,7 @@ impl State {
 
         let after_run = backups.run;
         for volumes in snapshots.into_values() {
-            let copy = PointCopy::AwaitsSnapshot { after_run };
+            let copy = PointCopy::AwaitsBackup { after_run };
             parts.push(PointPart { volumes, copy });
         }
         parts
@@ -307,11 +283,14 @@ impl State {
 }
 
 impl VolumeGroup {
-    /// The standby may be from before a move or a change of the mounts, with a new one to follow.
+    /// After a failover or a change of the mounts, the standby may be yet to come.
     fn wants_and_has_standby(&self, state: &State) -> bool {
+        let has_had_one = |volume| {
+            state.standbys_of(volume).next().is_some()
+                || state.snapshots_of(volume).next().is_some()
+        };
         let policy = self.standby_policy(state);
-        policy.is_some_and(|(it, _)| it.copies > 0)
-            && self.replications(state).any(|it| it.standby.is_some())
+        policy.is_some_and(|(it, _)| it.copies > 0) && self.volumes.iter().any(has_had_one)
     }
 }
 
@@ -331,8 +310,7 @@ impl State {
                 let point = saving.cloned().ok_or(Conflict::Outdated)?;
 
                 let now = self.clock().at;
-                let mut others = Vec::from_iter(self.usable_points(stack).into_iter().cloned());
-                others.retain(|it| !it.has_expired(now));
+                let others = Vec::from_iter(self.usable_points(stack).into_iter().cloned());
 
                 let points = self.points_mut(stack);
                 points.saved = others;
@@ -343,9 +321,7 @@ impl State {
             PointChange::Skip => {
                 self.point_being_saved(stack).ok_or(Conflict::Outdated)?;
 
-                let points = self.points_mut(stack);
-                points.is_last_outdated = true;
-                points.saving = None;
+                self.drop_unsaved_point(stack);
                 Ok(Event::VolumesChanged)
             }
         }
@@ -365,27 +341,51 @@ impl State {
     }
 
     pub(super) fn drop_unsaved_point(&mut self, stack: &Name) {
-        if self.point_being_saved(stack).is_some() {
-            self.points_mut(stack).saving = None;
-        }
-    }
+        let Some(point) = self.point_being_saved(stack).cloned() else {
+            return;
+        };
+        self.points_mut(stack).saving = None;
 
-    pub(super) fn add_snapshot_to_points(&mut self, run: u64, snapshot: &Backup) {
-        for part in self.parts_being_saved_mut() {
-            if let PointCopy::AwaitsSnapshot { after_run } = part.copy
-                && run > after_run
-                && part.volumes.is_subset(&snapshot.volumes)
-                && !snapshot.has_failed_hook
+        // A snapshot that is made later may have the data from after the upgrade.
+        for part in point.parts {
+            if let PointCopy::Snapshot(id) = part.copy
+                && let Some(snapshot) = self.snapshot(id).filter(|it| !it.is_listed()).cloned()
             {
-                part.copy = PointCopy::Snapshot(snapshot.id.clone());
+                self.store_snapshot(snapshot, SnapshotState::Removing);
             }
         }
     }
 
-    pub(super) fn add_copy_to_points(&mut self, copy: &Replication) {
+    pub(super) fn add_backup_to_points(&mut self, run: u64, snapshot: &Backup) {
         for part in self.parts_being_saved_mut() {
-            if part.copy == PointCopy::AwaitsStandby && part.volumes.is_subset(&copy.volumes) {
-                part.copy = PointCopy::Kept(copy.id);
+            if let PointCopy::AwaitsBackup { after_run } = part.copy
+                && run > after_run
+                && part.volumes.is_subset(&snapshot.volumes)
+                && !snapshot.has_failed_hook
+            {
+                part.copy = PointCopy::Backup(snapshot.id.clone());
+            }
+        }
+    }
+
+    pub(super) fn add_snapshot_to_points(&mut self, snapshot: &Snapshot) -> Result<(), Conflict> {
+        if !self.upgrade_awaits_snapshot_of(&snapshot.volumes) {
+            return Err(Conflict::Outdated);
+        }
+
+        for part in self.parts_being_saved_mut() {
+            if part.awaits_snapshot_of(&snapshot.volumes) {
+                part.copy = PointCopy::Snapshot(snapshot.id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Call this when a standby is gone that was asked for this snapshot. The next one is asked.
+    pub(super) fn remove_snapshot_from_points(&mut self, id: SnapshotId) {
+        for part in self.parts_being_saved_mut() {
+            if part.copy == PointCopy::Snapshot(id) {
+                part.copy = PointCopy::AwaitsStandby;
             }
         }
     }
@@ -401,13 +401,8 @@ impl State {
             .last()
             .expect("it was just recorded");
         let point = RestorePoint {
-            number: self
-                .restore_points(stack)
-                .last()
-                .map_or(1, |it| it.number + 1),
             stack_version: version.number,
             since: self.clock(),
-            is_retry: self.is_back_before_upgrade(stack),
             saved_at: None,
             parts: self.parts_of_new_point(stack),
         };
@@ -421,7 +416,7 @@ impl State {
             .flat_map(|it| &mut it.parts)
     }
 
-    pub(super) fn points_mut(&mut self, stack: &Name) -> &mut RestorePoints {
+    fn points_mut(&mut self, stack: &Name) -> &mut RestorePoints {
         let all = Arc::make_mut(&mut self.tables.restore_points);
         all.entry(stack.clone()).or_default()
     }

@@ -7,10 +7,11 @@ mod stacks;
 
 use crate::state::State;
 use crate::state::homes::{self, FIRST_SLOT, TaskVolume};
+use crate::state::standbys::Standby;
+use crate::state::volume_operations::VolumeOperation;
 use common::node::Node;
 use common::service::Service;
 use common::task::{Slot, Task};
-use common::volume::replication::{Replication, ReplicationStep};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{
     Volume, VolumeHolderPhase, VolumeKind, VolumeName, bound_folder, parent_paths,
@@ -176,7 +177,7 @@ impl VolumeGroup {
         if self.services.is_empty() {
             let kept = self
                 .standbys(state)
-                .filter_map(|it| it.standby)
+                .map(|it| it.policy)
                 .max_by_key(|it| it.copies)?;
             return Some((kept, PolicyOrigin::RemovedService));
         }
@@ -186,30 +187,25 @@ impl VolumeGroup {
         Some((state.standby_default()?, PolicyOrigin::ClusterDefault))
     }
 
-    /// The replications that have at least one of the volumes.
-    pub fn replications<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Replication> {
-        state.replications().filter(|it| it.overlaps(&self.volumes))
+    /// The standbys that have exactly these volumes.
+    pub fn standbys<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Standby> {
+        state.standbys().filter(|it| self.is_copied_by(it))
     }
 
-    /// The standbys that the home keeps up to date.
-    pub fn standbys<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Replication> {
-        self.replications(state)
-            .filter(|it| it.step == ReplicationStep::Standby && self.is_copied_by(it))
+    pub fn is_copied_by(&self, standby: &Standby) -> bool {
+        standby.primary == self.home && standby.volumes == self.volumes
     }
 
-    /// Such a standby was made for a restore point, and does not count for the policy.
-    pub(crate) fn is_second_on_its_node(&self, state: &State, standby: &Replication) -> bool {
-        self.standbys(state)
-            .any(|it| it.target == standby.target && it.version < standby.version)
+    /// The move, failover or restore that is under way.
+    pub fn operation<'a>(&self, state: &'a State) -> Option<&'a VolumeOperation> {
+        self.volumes.iter().find_map(|it| state.operation_on(it))
     }
 
-    pub fn is_copied_by(&self, replication: &Replication) -> bool {
-        replication.source == self.home && replication.volumes == self.volumes
-    }
-
-    /// The move or failover that is under way.
-    pub fn changing_home<'a>(&'a self, state: &'a State) -> Option<&'a Replication> {
-        self.replications(state).find(|it| it.step.changes_home())
+    /// Whether the group has an operation, or still shares a standby with a group that has one.
+    pub(crate) fn is_busy(&self, state: &State) -> bool {
+        let standbys = state.standbys().filter(|it| it.overlaps(&self.volumes));
+        let mut volumes = standbys.flat_map(|it| &it.volumes).chain(&self.volumes);
+        volumes.any(|it| state.operation_on(it).is_some())
     }
 
     /// Whether the home has created all of the volumes.
@@ -278,16 +274,18 @@ impl Graph {
             }
         }
 
-        // After `stack rm`, only the copy shows which volumes belong together.
-        for replication in state.replications() {
-            let is_unused = !replication
-                .volumes
-                .iter()
-                .any(|it| graph.uses.contains_key(it));
-            if is_unused && replication.step != ReplicationStep::Removing {
-                let first = main_volume(&replication.volumes);
-                for volume in &replication.volumes {
-                    graph.link(first, volume);
+        // After `stack rm`, only its standbys and snapshots show which volumes belong together.
+        let of_standbys = state.standbys().map(|it| &it.volumes);
+        let of_snapshots = state
+            .snapshots()
+            .filter(|it| it.is_listed())
+            .map(|it| &it.volumes);
+        let of_operations = state.volume_operations().map(|it| &it.volumes);
+
+        for volumes in of_standbys.chain(of_snapshots).chain(of_operations) {
+            if !volumes.iter().any(|it| graph.uses.contains_key(it)) {
+                for volume in volumes {
+                    graph.link(main_volume(volumes), volume);
                 }
             }
         }

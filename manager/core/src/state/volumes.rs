@@ -12,8 +12,6 @@ use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
 use common::service::{Mode, Service, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::task::{Task, TaskState};
-use common::volume::kept::KeptReason;
-use common::volume::replication::ReplicationStep;
 use common::volume::{
     Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeInstance,
     VolumeKind, VolumeName, VolumeOptions,
@@ -43,6 +41,24 @@ impl State {
     /// The volume's home, which may be a removed node.
     pub fn home(&self, volume: &VolumeName) -> Option<NodeId> {
         self.volume(volume)?.home_node()
+    }
+
+    /// The primary of the volumes, if they all have the same one.
+    pub(crate) fn common_home(&self, volumes: &BTreeSet<VolumeName>) -> Option<NodeId> {
+        let first = self.home(volumes.first()?)?;
+        volumes
+            .iter()
+            .all(|it| self.home(it) == Some(first))
+            .then_some(first)
+    }
+
+    /// Whether files that the node has under the volume's name would be unknown, and of no use.
+    pub(crate) fn is_stray_on(&self, node: NodeId, name: &VolumeName) -> bool {
+        self.volume(name).is_some_and(|volume| {
+            !volume.holders.contains_key(&node)
+                && self.operation_on(name).is_none()
+                && self.is_unused_beside_home(volume, node)
+        })
     }
 
     pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {
@@ -84,11 +100,6 @@ impl State {
                     .tasks_of(service.id)
                     .any(|it| self.is_mounted_by(it, volume))
         })
-    }
-
-    /// Returns the folder that a named volume binds, if it does.
-    pub(crate) fn bound_folder(&self, name: &VolumeName) -> Option<&str> {
-        common::volume::bound_folder(&self.volume(name)?.options.driver_options)
     }
 
     /// The containers outside the cluster that may write to the service's data. The job of a
@@ -137,8 +148,8 @@ impl State {
         }
     }
 
-    /// Fails if a service uses the volume. But a kept copy can be removed while services use
-    /// the volume's home.
+    /// Fails if a service uses the volume. But other data under its name can be removed while
+    /// services use the primary.
     pub(crate) fn check_removable(
         &self,
         name: &VolumeName,
@@ -261,14 +272,6 @@ impl State {
                     .or_default()
                     .insert(container.clone());
             }
-            VolumeChange::UsedOutside { volume, node } => self.record_use(volume, *node),
-            VolumeChange::HomeForgotMove { volume } => self.doubt_last_move(volume),
-            VolumeChange::Searched {
-                node,
-                found,
-                used_up,
-            } => self.record_search(*node, found, used_up)?,
-            VolumeChange::CopyFound { id, node, volumes } => self.list_copy(*node, *id, volumes)?,
             VolumeChange::LeftBehind { .. } => {}
         }
 
@@ -287,35 +290,9 @@ impl State {
         if is_moved && home.reason != HomeReason::Command {
             return Err(Conflict::Outdated);
         }
-        if self.home(name) == Some(home.node) && home.reason == HomeReason::Command {
-            self.end_doubt(name);
-        }
         if self.home(name) != Some(home.node) {
             self.check_not_moving(name)?;
-
-            let chosen = self
-                .volume(name)
-                .and_then(|it| it.holders.get(&home.node)?.kept);
-            let reasons = self.displaced_reasons(name, chosen, KeptReason::HomeChanged);
-            self.replace_data(name, reasons.of_standbys);
-            self.record_going_back(name, chosen.and_then(|it| it.time));
-
-            if let Some(former) = self.home(name)
-                && self.phase_on(name, former) == Some(VolumeHolderPhase::Kept)
-            {
-                // The volumes of a group that change their home together are one copy.
-                let new = self.kept_of_home(name, reasons.of_data, former);
-                let kept = self
-                    .volumes()
-                    .filter_map(|it| it.holders.get(&former)?.kept)
-                    .find(|it| it.version == new.version && it.reason == new.reason)
-                    .unwrap_or(new);
-                self.set_kept_in_place(name, former, Some(kept));
-            }
-        }
-
-        if self.is_former_home(name, home.node) {
-            self.set_kept_in_place(name, home.node, None);
+            self.abandon_data(name);
         }
 
         let options = VolumeOptions::default();
@@ -364,10 +341,14 @@ impl State {
     fn move_holders(&mut self, previous: NodeId, node: NodeId) -> Result<(), Conflict> {
         self.node(node).ok_or(Conflict::NoSuchNode(node))?;
 
-        // The machine may have started from an old image of its card.
-        let homed = self.volumes().filter(|it| it.home_node() == Some(previous));
-        for name in homed.map(|it| it.name.clone()).collect::<Vec<_>>() {
-            self.replace_data(&name, KeptReason::HomeChanged);
+        // Its standbys find out by themselves whether it still has what they have.
+        let standbys = self.standbys().filter(|it| it.primary == previous);
+        for standby in Vec::from_iter(standbys.cloned()) {
+            if standby.node == node {
+                self.retire_standby(&standby);
+            } else {
+                self.restart_standby(standby.id, node);
+            }
         }
 
         for volume in self.tables.volumes.values_mut() {
@@ -402,16 +383,13 @@ impl State {
             // skep deletes no files of the host, and cannot reach a removed node.
             if name.kind() != VolumeKind::Named || self.node(*node).is_none() {
                 self.drop_holder(name, *node);
-            } else if let Some(volume) = self.volume_mut(name)
-                && let Some(holder) = volume.holders.get_mut(node)
-            {
-                holder.phase = VolumeHolderPhase::Leaving;
-                volume.home.take_if(|it| it.node == *node);
+            } else {
+                self.order_removal(name, *node);
             }
         }
 
         if removes_home {
-            self.replace_data(name, KeptReason::HomeChanged);
+            self.abandon_data(name);
         }
         Ok(())
     }
@@ -423,7 +401,7 @@ impl State {
     ) -> Result<(), Conflict> {
         self.check_not_moving(name)?;
         if self.home(name).is_some_and(|it| nodes.contains(&it)) {
-            self.replace_data(name, KeptReason::HomeChanged);
+            self.abandon_data(name);
         }
 
         for node in nodes {
@@ -614,15 +592,22 @@ impl State {
             if is_recorded && tie != Tie::Shared {
                 self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
             }
-
-            self.record_use(&name, node);
         }
     }
 
-    /// A kept copy that a container has taken for its own data is no ancestor any more.
-    fn record_use(&mut self, name: &VolumeName, node: NodeId) {
-        if self.may_expire_on(name, node) {
-            self.set_kept_in_place(name, node, None);
+    /// Call this when a user replaces the volume's live data without an operation, or gives it up.
+    fn abandon_data(&mut self, name: &VolumeName) {
+        self.retire_standbys_of(name);
+        self.begin_epoch(name, self.next_epoch());
+    }
+
+    /// The node deletes its named volume.
+    pub(super) fn order_removal(&mut self, name: &VolumeName, node: NodeId) {
+        if let Some(volume) = self.volume_mut(name)
+            && let Some(holder) = volume.holders.get_mut(&node)
+        {
+            holder.phase = VolumeHolderPhase::Leaving;
+            volume.home.take_if(|it| it.node == node);
         }
     }
 
@@ -711,7 +696,6 @@ impl State {
             since,
             phase,
             removed_node: None,
-            kept: None,
             instance: None,
         };
         let holder = volume.holders.entry(node).or_insert(new);
@@ -721,7 +705,7 @@ impl State {
         volume
     }
 
-    fn drop_holder(&mut self, name: &VolumeName, node: NodeId) {
+    pub(super) fn drop_holder(&mut self, name: &VolumeName, node: NodeId) {
         if let Some(volume) = self.volume_mut(name) {
             volume.holders.remove(&node);
             volume.home.take_if(|it| it.node == node);
@@ -750,8 +734,8 @@ impl State {
                     .any(|it| self.is_in_spec(it, &volume.name))
         };
         let has_copy = |volume: &Volume| {
-            self.replications_of(&volume.name)
-                .any(|it| it.step != ReplicationStep::Removing)
+            self.standbys_of(&volume.name).next().is_some()
+                || self.snapshots_of(&volume.name).next().is_some()
         };
         let unused = self.volumes().filter(|it| {
             (it.holders.is_empty() && !has_copy(it) && !is_awaited(it))

@@ -1,6 +1,6 @@
 //! The status of the backups, and what needs attention about them.
 
-use super::diagnosis::use_snapshot;
+use super::diagnosis::use_backup;
 use super::{ClusterView, causes, data, thefts};
 use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
@@ -9,7 +9,7 @@ use crate::state::{State, lookup, volume_groups};
 use common::WallTime;
 use common::backup::Backup;
 use common::formats::text::quoted;
-use common::status::backup::{BackupStatus, SnapshotView};
+use common::status::backup::{BackupStatus, BackupView};
 use common::status::problem::{Problem, ProblemId, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
 use common::volume::{VolumeKind, VolumeName};
@@ -48,7 +48,7 @@ pub fn backup_status(
         FailureDetail::WithReason => damage.to_string(),
     }));
 
-    let snapshot = |snapshot: &Backup| SnapshotView {
+    let snapshot = |snapshot: &Backup| BackupView {
         id: snapshot.id.clone(),
         time: snapshot.time,
         volumes: snapshot.volumes.iter().cloned().collect(),
@@ -140,7 +140,7 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
             .empty
             .iter()
             .any(|it| was_replaced_after(view, it, newest.time))
-        && let Some(restore) = newest.empty.iter().find_map(|it| use_snapshot(view, it))
+        && let Some(restore) = newest.empty.iter().find_map(|it| use_backup(view, it))
     {
         return vec![
             restore,
@@ -154,6 +154,7 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
     if let BackupPart::Volumes(name) = part
         && name.kind() == VolumeKind::Bind
         && view.state.services_with_volume(name).next().is_none()
+        && !volume_groups::group_of(view.state, name).is_some_and(|it| it.is_busy(view.state))
     {
         remedies.push(Remedy {
             purpose: "if this path is no longer in use, drop it and its copies".to_owned(),
@@ -164,7 +165,7 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
     remedies
 }
 
-/// Whether a restore, a failover or a kept copy has given the volume other data since then.
+/// Whether a restore or a failover has given the volume other data since then.
 fn was_replaced_after(view: ClusterView<'_>, name: &VolumeName, time: WallTime) -> bool {
     let volume = view.state.volume(name);
     let at_home = volume.and_then(|it| it.holders.get(&it.home_node()?));

@@ -111,7 +111,7 @@ fn of_data(
             && !volume_groups::tied_mounts(state, task, &group.volumes).is_empty()
     })?;
 
-    let kinds = match state.stopping_replication(group.name()) {
+    let kinds = match state.stopping_operation(group.name()) {
         Some(_) => [ProblemKind::Stalled, ProblemKind::Progressing],
         None => [ProblemKind::FailoverPossible, ProblemKind::DataMissing],
     };

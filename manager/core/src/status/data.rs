@@ -1,16 +1,18 @@
 //! Whether the data of a group is at its home, and whether a failover has lost some of it.
 
+use super::diagnosis::remedy;
 use super::diagnosis::replace_data;
 use super::operations::Operation;
-use super::{ClusterView, causes, kept_copies};
+use super::{ClusterView, causes, snapshots};
 use crate::planner::replications::failover::{self, Obstacle};
+use crate::planner::replications::standbys;
 use crate::planner::replications::{self, Decision, failed_disks, target};
-use crate::requests::backups;
 use crate::requests::replications::{
     check_movable, check_target, choose_standby, failover_loss, helps_to_cancel,
 };
 use crate::state::lookup::node_name;
-use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::volume_groups::VolumeGroup;
+use crate::state::volume_operations::VolumeOperation;
 use common::backup::BackupId;
 use common::command::VolumeRestore;
 use common::formats::text::quoted;
@@ -19,7 +21,7 @@ use common::status::problem::{Problem, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
 use common::time::calendar::rfc3339;
 use common::volume::home_report::DiskFailure;
-use common::volume::replication::Replication;
+use common::volume::replication::FailureKind;
 use common::volume::{PathState, VolumeHolderPhase, VolumeName};
 use common::{IdGen, NodeId, Timestamp};
 use std::time::Duration;
@@ -28,14 +30,16 @@ use std::time::Duration;
 const DOWNLOAD_BYTES_PER_SECOND_MIN: u64 = 500_000;
 
 pub(super) fn problems(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<Problem> {
-    let of_home = if let Some(replication) = group.changing_home(view.state) {
-        Some(of_home_change(view, group, replication))
+    let of_primary = if let Some(operation) = group.operation(view.state) {
+        Some(of_operation(view, group, operation))
     } else if let Some(since) = view.with_draft(|draft| failover::failed_since(draft, group)) {
         of_failed_home(view, group, since)
     } else {
         of_missing_data(view, group)
+            .or_else(|| of_diverged_standby(view, group))
+            .or_else(|| snapshots::of_old_data(view, group))
     };
-    of_home
+    of_primary
         .into_iter()
         .chain(of_lost_writes(view, group))
         .collect()
@@ -47,41 +51,24 @@ pub(super) fn usable_standby(
     group: &VolumeGroup,
     volume: &VolumeName,
 ) -> Option<NodeId> {
-    if is_busy(view, group) {
+    if group.is_busy(view.state) {
         return None;
     }
 
-    let has_data = |copy: &Replication| {
-        let is_empty = view
-            .reported
-            .replication_report(copy)
-            .is_some_and(|it| it.is_empty);
-        copy.volumes.contains(volume)
-            && !is_empty
-            && !failover::has_followed_deletion(view.state, copy, volume)
-    };
     view.with_draft(|draft| {
-        let candidates = failover::candidates(draft, group);
-        let newest = candidates.iter().find(|it| has_data(it.replication))?;
-        Some(newest.replication.target)
+        Some(
+            choose_standby(draft, group, volume, None)
+                .ok()?
+                .standby
+                .node,
+        )
     })
-}
-
-/// Whether the group is changing its home, or another one with which it still shares a copy.
-pub(super) fn is_busy(view: ClusterView<'_>, group: &VolumeGroup) -> bool {
-    let mut volumes = group.replications(view.state).flat_map(|it| &it.volumes);
-    volumes.any(|it| view.state.check_not_moving(it).is_err())
 }
 
 /// Whether a move of the group to the node would begin now.
 pub(super) fn can_move(view: ClusterView<'_>, group: &VolumeGroup, node: NodeId) -> bool {
     let state = view.state;
-    let standby = group.standbys(state).find(|it| it.target == node);
-    let is_standby_busy =
-        standby.is_some_and(|it| it.rescue.is_some() || state.awaits_search(node));
-
-    !is_standby_busy
-        && missing_volume(view, group).is_none()
+    missing_volume(view, group).is_none()
         && check_movable(state, group).is_ok()
         && view.with_draft(|draft| check_target(draft, group, node).is_ok())
 }
@@ -94,12 +81,9 @@ pub(super) fn fail_over(
 ) -> Option<Remedy> {
     view.with_draft(|draft| {
         let standby = choose_standby(draft, group, volume, None).ok()?;
-        let node = standby.replication.target;
+        let node = standby.standby.node;
 
         let mut purpose = "use the standby, which lacks the last changes".to_owned();
-        if let Some(snapshot) = view.state.snapshot_newer_than(volume, standby.point.wall) {
-            purpose += &format!(" (the backup of {} is newer)", rfc3339(snapshot.time));
-        }
         if let Err(cause) = target::check_can_run(draft, group, node)
             && !cause.is_temporary()
         {
@@ -113,15 +97,6 @@ pub(super) fn fail_over(
         };
         Some(action.remedy(purpose))
     })
-}
-
-/// Whether a restore would lose less than a failover, as with a standby that rarely syncs.
-pub(super) fn is_backup_newer_than_standby(view: ClusterView<'_>, volume: &VolumeName) -> bool {
-    let synced_at = view.with_draft(|draft| {
-        let group = volume_groups::group_of(view.state, volume)?;
-        Some(choose_standby(draft, &group, volume, None).ok()?.point.wall)
-    });
-    synced_at.is_some_and(|it| view.state.snapshot_newer_than(volume, it).is_some())
 }
 
 /// Returns a volume that the home has had and reports as missing, at best one that a standby has.
@@ -154,58 +129,48 @@ pub(super) fn inspect_command(volume: &VolumeName) -> String {
     format!("skep volume inspect {}", quoted(volume))
 }
 
-/// Returns when the replication has last copied something, or begun a step.
-pub(super) fn progress_at(view: ClusterView<'_>, replication: &Replication) -> Timestamp {
-    let download_bytes = replication.restore.as_ref().map_or(0, |it| it.size_bytes);
+/// Returns when the operation has last copied something, or begun a step.
+fn progress_at(view: ClusterView<'_>, operation: &VolumeOperation) -> Timestamp {
+    let download_bytes = operation.restore().map_or(0, |it| it.size_bytes);
     let download = Duration::from_secs(download_bytes / DOWNLOAD_BYTES_PER_SECOND_MIN);
-
-    view.reported
-        .replication_progress_at(replication.id)
-        .max(replication.since.at + download)
+    let reported_at = view.reported.replication_progress_at(operation.id);
+    reported_at.max(operation.since.at + download)
 }
 
 /// Returns the state of a move, a failover or a restore.
-pub(super) fn of_home_change(
+pub(super) fn of_operation(
     view: ClusterView<'_>,
     group: &VolumeGroup,
-    replication: &Replication,
+    current: &VolumeOperation,
 ) -> Problem {
     let state = view.state;
     let name = group.name();
-    let change = replication.describe_change(&node_name(state, replication.target));
+    let change = current.describe(&node_name(state, current.target));
     let summary = format!("{name} is {change}");
-    let under_way =
-        || operation(group, summary.clone(), progress_at(view, replication)).judge(view);
+    let under_way = || operation(group, summary.clone(), progress_at(view, current)).judge(view);
 
     let groups = std::slice::from_ref(group);
-    let mut problem =
-        match view.with_draft(|draft| replications::decide(draft, groups, replication)) {
-            Some(Decision::Failing(reason)) => Problem {
-                severity: Severity::Critical,
-                reason: Some(reason),
-                ..group_problem(
-                    ProblemKind::Stalled,
-                    group,
-                    format!("{summary}, but that fails"),
-                )
-            },
-            Some(Decision::Wait { reason, .. }) => under_way().because(reason),
-            Some(
-                Decision::Continue(_)
-                | Decision::Sync { .. }
-                | Decision::Complete(_)
-                | Decision::Abort(_),
+    let mut problem = match view.with_draft(|draft| replications::decide(draft, groups, current)) {
+        Decision::Failing(reason) => Problem {
+            severity: Severity::Critical,
+            reason: Some(reason),
+            ..group_problem(
+                ProblemKind::Stalled,
+                group,
+                format!("{summary}, but that fails"),
             )
-            | None => under_way(),
-        };
+        },
+        Decision::Wait { reason, .. } => under_way().because(reason),
+        Decision::Continue(_) | Decision::Complete | Decision::Abort(_) => under_way(),
+    };
 
     if !problem.needs_attention() {
         problem.caused_by = causes::node_down(state, group.home);
         return problem;
     }
 
-    problem.caused_by = causes::node_down(state, replication.target);
-    if helps_to_cancel(state, name, replication) {
+    problem.caused_by = causes::node_down(state, current.target);
+    if helps_to_cancel(current) {
         let purpose = format!("leave the data on {}", state.holder_name(name, group.home));
         let volume = name.to_string();
         problem
@@ -276,7 +241,7 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
         let fault = view.with_draft(|draft| failover::standby_faults(draft, group).pop());
         Problem {
             caused_by,
-            reason: fault.map(|(_, it)| it),
+            reason: fault,
             ..group_problem(ProblemKind::Standby, group, summary)
         }
     })
@@ -297,7 +262,7 @@ fn automatic_outlook(
         Some(
             match failover::plan_automatic(draft, group, policy, failed_since) {
                 Ok((due_at, standby)) => {
-                    let standby = node_name(view.state, standby.target);
+                    let standby = node_name(view.state, standby.node);
                     let seconds = Duration::from_secs(due_at.since(view.now.at).as_secs());
                     let time = display_duration(seconds);
                     format!("the standby on {standby} takes over in {time}")
@@ -327,6 +292,36 @@ fn of_missing_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem
     ))
 }
 
+/// A standby stops syncing if the live data doesn't descend from what it has.
+pub(super) fn of_diverged_standby(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
+    let state = view.state;
+    let name = group.name();
+    let (node, reason) = view.with_draft(|draft| {
+        let mut overlapping = state.standbys().filter(|it| it.overlaps(&group.volumes));
+        overlapping.find_map(|standby| {
+            let failure = standbys::failure(draft, standby)?;
+            (failure.kind == FailureKind::Diverged).then(|| (standby.node, failure.text.clone()))
+        })
+    })?;
+
+    let summary = format!(
+        "{name} on {} lacks changes that its standby on {} has, so syncing has stopped",
+        node_name(state, group.home),
+        node_name(state, node)
+    );
+    let mut problem = group_problem(ProblemKind::OldData, group, summary).because(reason);
+
+    if usable_standby(view, group, name) == Some(node) {
+        let command = format!("skep volume failover {}", quoted(name));
+        problem.remedies.push(remedy(
+            "use the standby, which lacks the last changes on the primary",
+            command,
+        ));
+    }
+    problem.remedies.push(snapshots::keep_live_data(name));
+    Some(problem)
+}
+
 fn without_standby(
     view: ClusterView<'_>,
     group: &VolumeGroup,
@@ -348,15 +343,16 @@ fn explain_restore(
 ) -> Option<String> {
     let request = VolumeRestore {
         volume: volume.to_string(),
-        snapshot: Some(snapshot.clone()),
+        snapshot: Some(snapshot.to_string()),
         ..VolumeRestore::default()
     };
     let mut ids = IdGen::from_seed(0);
-    let proposal = view.with_draft(|draft| backups::restore(draft, &request, &mut ids));
+    let proposal =
+        view.with_draft(|draft| crate::requests::snapshots::restore(draft, &request, &mut ids));
     view.state.dry_run(proposal.ok()?.changes).ok()?;
 
     Some(format!(
-        "`skep volume restore --snapshot {snapshot:.8} {}` uses it, and sets aside what was \
+        "`skep snapshot restore {} {snapshot:.8}` uses it, and keeps a snapshot of what was \
          written since the failover",
         quoted(volume)
     ))
@@ -387,9 +383,15 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
     }
 
     let volume = name.to_string();
+    let command = format!("skep snapshot ls {}", quoted(name));
     Some(Problem {
         reason,
         remedies: vec![RemedyAction::AcceptLoss { volume }.remedy("accept the loss")],
-        ..kept_copies::problem(ProblemKind::WritesLost, name, summary)
+        ..Problem::new(
+            ProblemKind::WritesLost,
+            Subject::Volume(name.clone()),
+            summary,
+            command,
+        )
     })
 }

@@ -163,10 +163,10 @@ fn migration(view: ClusterView<'_>, stack: &Name, deployment: &Deployment) -> Pr
 
 /// A migration that has failed may be half done.
 fn with_way_back(view: ClusterView<'_>, stack: &Name, reason: &StopReason) -> String {
-    let has_point = view.state.point_of_last_upgrade(stack).is_some();
+    let has_point = !view.state.usable_points(stack).is_empty();
 
     if has_point && matches!(reason, StopReason::MigrationFailed(_)) {
-        format!("{reason}; `skep stack rollback --with-data {stack}` goes back to a restore point")
+        format!("{reason}; `skep stack rollback --with-data {stack}` goes back to a snapshot")
     } else {
         reason.to_string()
     }

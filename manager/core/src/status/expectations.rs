@@ -6,8 +6,8 @@
 
 use super::{
     ClusterView, Quorum, backups, ca_rotation, compose_takeovers, data, deployment, domains,
-    failover, floating_addresses, git, kept_copies, network, problems, receivers, replications,
-    restore_points, thefts,
+    failover, floating_addresses, git, network, problems, receivers, replications, restore_points,
+    thefts,
 };
 use crate::state::deployments::Deployment;
 use crate::state::restore_points::RestorePoint;
@@ -50,8 +50,6 @@ pub(super) enum Expectation<'a> {
     Standbys(&'a VolumeGroup),
     /// skep can copy all volumes that should have standbys.
     Copyable,
-    /// The data in use has all that was written.
-    NoLoss,
     Backups,
     Address(FloatingAddress),
     /// The domains have certificates, and their logins work.
@@ -95,7 +93,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
         volumes: _,
         replications: _,
         backups: _,
-        recovery: _,
         deployments,
         compose_takeovers: _,
         restore_points: _,
@@ -127,7 +124,6 @@ pub(super) fn all<'a>(state: &'a State, groups: &'a [VolumeGroup]) -> Vec<Expect
     let mut all = vec![
         Expectation::Cluster,
         Expectation::Paths,
-        Expectation::NoLoss,
         Expectation::Copyable,
         Expectation::Backups,
         Expectation::Domains,
@@ -237,7 +233,6 @@ impl Expectation<'_> {
             Self::Data(group) => data::problems(view, group),
             Self::Standbys(group) => Vec::from_iter(replications::problem(view, group)),
             Self::Copyable => replications::problems_of_uncopyable(view),
-            Self::NoLoss => kept_copies::problems(view),
             Self::Backups => backups::problems(view),
             Self::Credentials => thefts::problems(view.state),
             Self::Address(floating) => Vec::from_iter(floating_addresses::problem(view, floating)),
@@ -267,7 +262,7 @@ impl Expectation<'_> {
             | Self::Ports(_)
             | Self::Paths
             | Self::Data(_) => Evidence::Heartbeats,
-            Self::Standbys(_) | Self::NoLoss => Evidence::Syncs,
+            Self::Standbys(_) => Evidence::Syncs,
             Self::Deployment(..)
             | Self::Takeover(_)
             | Self::RestorePoint(..)

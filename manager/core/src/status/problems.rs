@@ -165,7 +165,7 @@ fn of_two_boards(state: &State) -> Option<Problem> {
     let worker = state.nodes().find(|it| {
         it.spec.role == Role::Worker && it.kind == NodeKind::Full && state.is_up(it.id)
     })?;
-    state.standbys_on(worker.id).next()?;
+    state.standbys().find(|it| it.node == worker.id)?;
 
     let name = &worker.name;
     let text = format!("node {name} has standbys, but only a manager can take over");

@@ -1,19 +1,27 @@
 //! The copies of volumes, and what needs attention about standbys.
 
 use super::data::{self, group_problem};
+use super::diagnosis::remedy;
 use super::{ClusterView, causes, network};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::target::Unsuitable;
 use crate::planner::replications::{leases, moves, target};
 use crate::state::homes::{self, Tie};
 use crate::state::lookup::{node_name, service_name};
+use crate::state::standbys::Standby;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
+use crate::state::volume_operations::{OperationKind, VolumeOperation};
 use common::formats::units::display_age;
+use common::formats::units::display_bytes;
+use common::status::Remedy;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
+use common::status::volume::SnapshotView;
 use common::status::volume::{CopyHealth, CopyState, CopyView};
-use common::volume::replication::{PointTime, Replication, ReplicationStep};
+use common::volume::replication::{FailureKind, SyncTime};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{VolumeHolderPhase, VolumeName};
+use common::{NodeId, SnapshotId};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,6 +33,7 @@ const CONFIRMED_WITHIN: Duration = Duration::from_secs(60);
 const RETRIED_WITHIN: Duration = Duration::from_secs(70);
 /// One failure may only mean that an agent has restarted.
 const FAILED_AFTER_ATTEMPTS: u32 = 3;
+const REMOVABLE_SHOWN_MAX: usize = 3;
 const FEW_MANAGERS: ProblemId = ProblemId {
     kind: ProblemKind::Standby,
     subject: Subject::Cluster,
@@ -63,10 +72,16 @@ pub(super) fn protection(
     group: &VolumeGroup,
     volume: &VolumeName,
 ) -> Protection {
-    let copies = view
-        .state
-        .replications_of(volume)
-        .filter_map(|it| copy_view(view, group, it));
+    let state = view.state;
+    let standbys = state
+        .standbys_of(volume)
+        .filter(|it| state.volume_operation(it.id).is_none());
+    let of_operation = state
+        .operation_on(volume)
+        .map(|it| view_of_operation(view, group, it));
+    let copies = standbys
+        .map(|it| view_of_standby(view, group, it))
+        .chain(of_operation);
     let others = group.volumes.iter().filter(|it| *it != volume);
 
     let policy = group.standby_policy(view.state).map(|(it, _)| it);
@@ -102,16 +117,20 @@ pub(super) struct Size {
 }
 
 pub(super) fn size(view: ClusterView<'_>, volume: &VolumeName) -> Option<Size> {
-    let of_copy = view
+    let standbys = view
         .state
-        .replications_of(volume)
-        .filter(|it| it.kept.is_none())
-        .find_map(|it| {
-            Some(Size {
-                bytes: view.reported.replication_report(it)?.size_bytes?,
-                volume_count: it.volumes.len(),
-            })
-        });
+        .standbys_of(volume)
+        .map(|it| (it.id, &it.volumes));
+    let moves = view
+        .state
+        .operation_on(volume)
+        .map(|it| (it.id, &it.volumes));
+    let of_copy = standbys.chain(moves).find_map(|(id, volumes)| {
+        Some(Size {
+            bytes: view.reported.content_of(id)?.size_bytes,
+            volume_count: volumes.len(),
+        })
+    });
     let newest_snapshot = view.state.backups().snapshots_of(volume).next();
 
     of_copy.or(newest_snapshot.map(|it| Size {
@@ -123,32 +142,27 @@ pub(super) fn size(view: ClusterView<'_>, volume: &VolumeName) -> Option<Size> {
 /// Returns a text such as `standby on rasp3 (2 seconds old)`, or `None` if the volume has none.
 pub(super) fn remark(view: ClusterView<'_>, volume: &VolumeName) -> Option<String> {
     let state = view.state;
-    if let Some(moving) = state
-        .replications_of(volume)
-        .find(|it| it.step.changes_home())
-    {
-        return Some(moving.describe_change(&node_name(state, moving.target)));
+    if let Some(operation) = state.operation_on(volume) {
+        return Some(operation.describe(&node_name(state, operation.target)));
     }
 
-    let standbys = state
-        .replications_of(volume)
-        .filter(|it| it.step == ReplicationStep::Standby);
-    let describe = |standby: &Replication| {
-        let node = node_name(state, standby.target);
-        if !state.is_up(standby.target) {
+    let describe = |standby: &Standby| {
+        let node = node_name(state, standby.node);
+        if !state.is_up(standby.node) {
             return format!("{node} (down)");
         }
-        if !view.reported.has_replication_report(standby.id) {
+        if view.reported.last_report_on(standby.id).is_none() {
             return format!("{node} (no report)");
         }
-        let Some(point) = view.reported.replication_point(standby.id) else {
+        let Some(synced) = view.reported.synced(standby.id) else {
             return format!("{node} (incomplete)");
         };
 
-        let age = display_age(point.age_at(view.now.at)).to_lowercase();
+        let age = display_age(synced.age_at(view.now.at)).to_lowercase();
         format!("{node} ({age} old)")
     };
-    let nodes: Vec<String> = standbys.map(describe).collect();
+
+    let nodes = Vec::from_iter(state.standbys_of(volume).map(describe));
     (!nodes.is_empty()).then(|| format!("standby on {}", nodes.join(", ")))
 }
 
@@ -165,22 +179,33 @@ fn describe_policy(view: ClusterView<'_>, group: &VolumeGroup) -> String {
     }
 }
 
-/// Returns `None` for a copy that is kept, or being removed.
-fn copy_view(
+fn view_of_standby(view: ClusterView<'_>, group: &VolumeGroup, standby: &Standby) -> CopyView {
+    let problem = of_standby(view, group, standby.policy, standby);
+    copy_view(view, standby.id, standby.node, CopyState::Standby, problem)
+}
+
+fn view_of_operation(
     view: ClusterView<'_>,
     group: &VolumeGroup,
-    replication: &Replication,
-) -> Option<CopyView> {
-    let state = copy_state(replication)?;
-    let report = view.reported.replication_report(replication);
-    let point = view.reported.replication_point(replication.id);
-
-    let problem = if state == CopyState::Standby {
-        let policy = group.standby_policy(view.state).map(|(policy, _)| policy);
-        of_standby(view, group, policy.unwrap_or_default(), replication)
-    } else {
-        Some(data::of_home_change(view, group, replication))
+    operation: &VolumeOperation,
+) -> CopyView {
+    let state = match operation.kind {
+        OperationKind::Move => CopyState::Moving,
+        OperationKind::Failover(_) => CopyState::FailingOver,
+        OperationKind::Restore(_) => CopyState::Restoring,
     };
+    let problem = data::of_operation(view, group, operation);
+    copy_view(view, operation.id, operation.target, state, Some(problem))
+}
+
+fn copy_view(
+    view: ClusterView<'_>,
+    id: SnapshotId,
+    node: NodeId,
+    state: CopyState,
+    problem: Option<Problem>,
+) -> CopyView {
+    let report = view.reported.last_report_on(id);
     let failure = report.and_then(|it| it.failure.as_ref());
 
     let health = match &problem {
@@ -188,41 +213,27 @@ fn copy_view(
         None if failure.is_none() => CopyHealth::Ready,
         Some(_) | None => CopyHealth::InProgress,
     };
-    let activity = match problem {
-        Some(problem) => problem.reason,
-        None => failure.map(|it| it.text.clone()),
+    let activity = match (problem, failure) {
+        (Some(problem), _) => problem.reason,
+        (None, Some(failure)) => Some(failure.text.clone()),
+        (None, None) => report.and_then(|it| it.snapshot_failure.clone()),
     };
 
-    Some(CopyView {
-        node: replication.target,
-        node_name: node_name(view.state, replication.target),
-        node_down: !view.state.is_up(replication.target),
+    CopyView {
+        node,
+        node_name: node_name(view.state, node),
+        node_down: !view.state.is_up(node),
         state,
         health,
-        is_reported: view.reported.has_replication_report(replication.id),
-        point: point.map(|it| PointTime {
+        is_reported: report.is_some(),
+        point: view.reported.synced(id).map(|it| SyncTime {
             wall: it.wall,
             age: Some(it.age_at(view.now.at)),
         }),
-        size_bytes: report.and_then(|it| it.size_bytes),
+        size_bytes: view.reported.content_of(id).map(|it| it.size_bytes),
         pause: report.map(|it| it.pause).unwrap_or_default(),
         activity: activity.unwrap_or_default(),
-    })
-}
-
-fn copy_state(replication: &Replication) -> Option<CopyState> {
-    use ReplicationStep as Step;
-
-    Some(match replication.step {
-        Step::Kept | Step::Removing => return None,
-        Step::Standby => CopyState::Standby,
-        Step::Copying | Step::Stopping | Step::Finishing => CopyState::Moving,
-        Step::Downloading => CopyState::Restoring,
-        Step::Fencing(_) | Step::Promoting(_) if replication.restore.is_some() => {
-            CopyState::Restoring
-        }
-        Step::Fencing(_) | Step::LastSync(_) | Step::Promoting(_) => CopyState::FailingOver,
-    })
+    }
 }
 
 /// Returns the most urgent problem of the group's standbys.
@@ -234,8 +245,9 @@ pub(super) fn problem(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Prob
     // Standbys do not sync then, and the data itself has a problem.
     let has_failed = view.with_draft(|draft| failover::failed_since(draft, group).is_some());
     if has_failed
-        || group.changing_home(view.state).is_some()
+        || group.operation(view.state).is_some()
         || data::missing_volume(view, group).is_some()
+        || data::of_diverged_standby(view, group).is_some()
     {
         return None;
     }
@@ -317,8 +329,7 @@ fn of_standbys(
     let name = group.name();
     let wanted = policy.copies as usize;
 
-    let mut standbys: Vec<&Replication> = group.standbys(view.state).collect();
-    standbys.retain(|it| !group.is_second_on_its_node(view.state, it));
+    let standbys = Vec::from_iter(group.standbys(view.state));
 
     let mut faults: Vec<Problem> = standbys
         .iter()
@@ -351,17 +362,17 @@ fn of_standby(
     view: ClusterView<'_>,
     group: &VolumeGroup,
     policy: StandbyPolicy,
-    standby: &Replication,
+    standby: &Standby,
 ) -> Option<Problem> {
     let subject = format!(
         "the standby of {} on {}",
         group.name(),
-        node_name(view.state, standby.target)
+        node_name(view.state, standby.node)
     );
-    let report = view.reported.replication_report(standby);
+    let report = view.reported.report_on(standby.id, standby.version);
     let failure = report.and_then(|it| it.failure.as_ref());
     let has_failed = failure.is_some_and(|it| {
-        it.is_target_unsuitable
+        it.kind != FailureKind::Temporary
             || it.attempts >= FAILED_AFTER_ATTEMPTS && !has_home_just_returned(view, standby)
     });
 
@@ -371,7 +382,7 @@ fn of_standby(
         .saturating_add(OLD_AFTER_TRANSFER);
     let age = view
         .reported
-        .replication_point(standby.id)
+        .synced(standby.id)
         .map(|it| it.age_at(view.now.at));
 
     if let Some(problem) = of_unsuitable_node(view, group, standby) {
@@ -379,29 +390,57 @@ fn of_standby(
     }
 
     let summary = match age {
-        _ if !view.state.is_up(standby.target) => format!("{subject} is down"),
+        _ if !view.state.is_up(standby.node) => format!("{subject} is down"),
         Some(age) if age > limit.min(policy.loss_limit()) => {
             format!("{subject} is {} old", display_age(age).to_lowercase())
         }
         _ if has_failed => format!("{subject} cannot be brought up to date"),
         // A sync has ended, but its pause was too short.
-        None if failure.is_some() && report.is_some_and(|it| it.has_caught_up) => {
+        None if failure.is_some() && report.is_some_and(|it| it.is_done) => {
             format!("{subject} has no complete copy")
         }
         None => return Some(of_first_copy(view, group, standby)),
         Some(_) => return None,
     };
     Some(Problem {
-        caused_by: causes::node_down(view.state, standby.target)
-            .or_else(|| network::problem_of_path(view, standby.source, standby.target)),
+        caused_by: causes::node_down(view.state, standby.node)
+            .or_else(|| network::problem_of_path(view, standby.primary, standby.node)),
         reason: failure.map(|it| it.text.clone()),
+        remedies: match failure.map(|it| it.kind) {
+            Some(FailureKind::NoSpace) => removable_snapshots(view, standby.node),
+            Some(_) | None => Vec::new(),
+        },
         ..group_problem(ProblemKind::Standby, group, summary)
     })
 }
 
+/// Returns the commands that would free space on the node, the largest snapshots first.
+fn removable_snapshots(view: ClusterView<'_>, node: NodeId) -> Vec<Remedy> {
+    let mut snapshots = super::snapshots(view);
+    snapshots
+        .retain(|it| it.can_remove && view.state.snapshot(it.id).is_some_and(|it| it.node == node));
+    snapshots.sort_by_key(|it| Reverse(it.size_bytes));
+
+    let describe = |snapshot: &SnapshotView| {
+        let purpose = format!(
+            "free up to {} by removing a snapshot of {} ({}, {})",
+            display_bytes(snapshot.size_bytes.unwrap_or(0)),
+            volume_groups::main_volume(&snapshot.volumes),
+            snapshot.kind,
+            snapshot.status
+        );
+        remedy(purpose, format!("skep snapshot rm {}", snapshot.id))
+    };
+    snapshots
+        .iter()
+        .take(REMOVABLE_SHOWN_MAX)
+        .map(describe)
+        .collect()
+}
+
 /// Whether the standby's failures may all be from the time in which its home was down.
-fn has_home_just_returned(view: ClusterView<'_>, standby: &Replication) -> bool {
-    view.state.node(standby.source).is_some_and(|home| {
+fn has_home_just_returned(view: ClusterView<'_>, standby: &Standby) -> bool {
+    view.state.node(standby.primary).is_some_and(|home| {
         let returned_at = home.status.since.at;
         returned_at > standby.since.at && view.now.at.since(returned_at) < RETRIED_WITHIN
     })
@@ -412,10 +451,10 @@ fn has_home_just_returned(view: ClusterView<'_>, standby: &Replication) -> bool 
 fn of_unsuitable_node(
     view: ClusterView<'_>,
     group: &VolumeGroup,
-    standby: &Replication,
+    standby: &Standby,
 ) -> Option<Problem> {
     let state = view.state;
-    let node = state.node(standby.target).filter(|it| state.is_up(it.id))?;
+    let node = state.node(standby.node).filter(|it| state.is_up(it.id))?;
     let cause = view
         .with_draft(|draft| target::check_allowed(draft, group, node))
         .err()?;
@@ -436,17 +475,23 @@ fn of_unsuitable_node(
 }
 
 /// A first copy can take hours. One is also needed after a move, and when a group changes.
-fn of_first_copy(view: ClusterView<'_>, group: &VolumeGroup, standby: &Replication) -> Problem {
-    let report = view.reported.replication_report(standby);
+fn of_first_copy(view: ClusterView<'_>, group: &VolumeGroup, standby: &Standby) -> Problem {
+    let report = view.reported.report_on(standby.id, standby.version);
     let activity = match report.and_then(|it| it.failure.as_ref()) {
         Some(failure) => failure.text.clone(),
         None => moves::describe_copy(report.and_then(|it| it.progress)),
     };
 
     let summary = format!("the standby of {} is not complete yet", group.name());
-    data::operation(group, summary, data::progress_at(view, standby))
-        .judge(view)
-        .because(activity)
+    data::operation(
+        group,
+        summary,
+        view.reported
+            .replication_progress_at(standby.id)
+            .max(standby.since.at),
+    )
+    .judge(view)
+    .because(activity)
 }
 
 /// A user must learn before a failure that the automatic failover would not happen.
@@ -522,8 +567,8 @@ fn container_on_all_standbys(view: ClusterView<'_>, group: &VolumeGroup) -> Opti
         let mut obstacle = None;
         for standby in group.standbys(view.state) {
             obstacle = Some(Obstacle::Unsuitable {
-                node: node_name(view.state, standby.target),
-                cause: target::check_no_container(draft, group, standby.target).err()?,
+                node: node_name(view.state, standby.node),
+                cause: target::check_no_container(draft, group, standby.node).err()?,
             });
         }
         obstacle

@@ -4,7 +4,8 @@ use super::ClusterView;
 use super::operations::Operation;
 use crate::requests::backups::HELD;
 use crate::state::lookup::node_name;
-use crate::state::restore_points::{FULL_COPIES_MAX, PointCopy, PointPart, RestorePoint};
+use crate::state::restore_points::{PointCopy, PointPart, RestorePoint};
+use crate::state::standbys::Standby;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::{Name, NodeId};
 
@@ -18,9 +19,9 @@ pub(crate) enum Delay {
 impl Delay {
     pub(super) fn describe(&self, stack: &Name) -> String {
         match self {
-            Delay::Working(activity) => format!("saving a restore point: {activity}"),
+            Delay::Working(activity) => format!("taking a snapshot: {activity}"),
             Delay::Failing(cause) => format!(
-                "cannot save a restore point: {cause}. `skep stack continue {stack}` goes on \
+                "cannot take a snapshot: {cause}. `skep stack continue {stack}` goes on \
                  without one"
             ),
         }
@@ -64,23 +65,13 @@ pub(super) fn problem(
 
 fn delay_of_part(view: ClusterView<'_>, part: &PointPart) -> Option<Delay> {
     match part.copy {
-        PointCopy::AwaitsSnapshot { after_run } => Some(delay_of_snapshot(view, part, after_run)),
-        PointCopy::Snapshot(_) => None,
+        PointCopy::AwaitsBackup { after_run } => Some(delay_of_snapshot(view, part, after_run)),
+        PointCopy::Backup(_) => None,
         PointCopy::AwaitsStandby => Some(delay_of_standby(view, part)),
-        PointCopy::Kept(id) => {
-            let Some(copy) = view.state.replication(id) else {
-                return Some(Delay::Failing(format!(
-                    "the copy of {} was removed",
-                    part.name()
-                )));
-            };
-
-            // Until the node has answered, another sync could bring it the migrated data.
-            if view.reported.replication_report(copy).is_some() {
-                return None;
-            }
-            Some(if_down(view, copy.target).unwrap_or_else(|| copying(view, part, copy.target)))
-        }
+        PointCopy::Snapshot(id) => match view.state.snapshot(id) {
+            Some(snapshot) if snapshot.content().is_some() => None,
+            Some(_) | None => Some(delay_of_standby(view, part)),
+        },
     }
 }
 
@@ -103,37 +94,31 @@ fn delay_of_snapshot(view: ClusterView<'_>, part: &PointPart, after_run: u64) ->
 fn delay_of_standby(view: ClusterView<'_>, part: &PointPart) -> Delay {
     let state = view.state;
     let name = part.name();
+    let rank = |standby: &&Standby| {
+        let mut requested = state.snapshots_requested_from(standby.id);
+        let is_asked = requested.any(|it| part.copy == PointCopy::Snapshot(it.id));
+        (is_asked, state.is_up(standby.node))
+    };
 
-    if !state.has_room_for_full_copy(&part.volumes) {
-        return Delay::Failing(format!(
-            "{name} has {FULL_COPIES_MAX} copies from earlier upgrades (if all of these went well, \
-             remove one with `skep volume kept rm`, or set up backups, which need less space)"
-        ));
-    }
-
-    let standbys = state.replications_of(name).filter(|it| it.step.syncs());
-    let Some(newest) = standbys.max_by_key(|it| (state.is_up(it.target), it.version)) else {
+    let Some(standby) = state.standbys_of(name).max_by_key(rank) else {
         return Delay::Failing(format!("{name} has no standby"));
     };
-    if let Some(down) = if_down(view, newest.source).or_else(|| if_down(view, newest.target)) {
+    if let Some(down) = if_down(view, standby.primary).or_else(|| if_down(view, standby.node)) {
         return down;
     }
 
-    let report = view.reported.replication_report(newest);
-    if report.is_some_and(|it| it.failure.is_some()) {
-        return Delay::Failing(format!(
-            "{name} cannot be copied (`skep volume inspect {name}` says why)"
-        ));
+    let node = node_name(state, standby.node);
+    let failure = view
+        .reported
+        .report_on(standby.id, standby.version)
+        .and_then(|report| {
+            let of_sync = report.failure.as_ref().map(|it| &it.text);
+            of_sync.or(report.snapshot_failure.as_ref())
+        });
+    match failure {
+        Some(text) => Delay::Failing(format!("the standby of {name} on {node} fails: {text}")),
+        None => Delay::Working(format!("syncing {name} to {node}")),
     }
-    copying(view, part, newest.target)
-}
-
-fn copying(view: ClusterView<'_>, part: &PointPart, target: NodeId) -> Delay {
-    Delay::Working(format!(
-        "copying {} to {}",
-        part.name(),
-        node_name(view.state, target)
-    ))
 }
 
 fn if_down(view: ClusterView<'_>, node: NodeId) -> Option<Delay> {

@@ -375,8 +375,18 @@ pub(super) fn rollback_with_data(state: &State, service: &Service) -> Option<Str
     let stack = service.spec.stack.as_ref()?;
     let point = state.point_before_upgrade_of(service)?;
 
-    let is_usable = state.usable_points(stack).contains(&point);
-    is_usable.then(|| format!("skep stack rollback --with-data {stack}"))
+    let usable = state.usable_points(stack);
+    if !usable.contains(&point) || state.point_being_saved(stack).is_some() {
+        return None;
+    }
+
+    Some(match usable.len() {
+        1 => format!("skep stack rollback --with-data {stack}"),
+        _ => format!(
+            "skep stack rollback --with-data --to {} {stack}",
+            point.stack_version
+        ),
+    })
 }
 
 pub(super) fn paused_update(state: &State, service: &Service) -> Option<PausedUpdate> {

@@ -1,17 +1,18 @@
 //! The volumes as users see them, each with the actions that are possible now.
 
-use super::{ClusterView, data, kept_copies, replications};
+use super::{ClusterView, data, replications, snapshots};
 use crate::planner::replications::{failover, target};
 use crate::requests::replications::check_target;
 use crate::requests::{self, RequestError};
 use crate::state::State;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
+use crate::state::volume_operations::OperationKind;
 use common::NodeId;
 use common::node::{Availability, NodeState};
 use common::status::volume::{
-    HolderRole, HolderState, HolderView, KeptCopyView, NodePresence, VolumeAction, VolumeView,
+    HolderRole, HolderState, HolderView, NodePresence, SnapshotView, VolumeAction, VolumeView,
 };
-use common::volume::replication::PointTime;
+use common::volume::replication::SyncTime;
 use common::volume::{HomeReason, PathState, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub fn volume_views(
     view: ClusterView<'_>,
     given: &[String],
 ) -> Result<Vec<VolumeView>, RequestError> {
-    let kept_copies = kept_copies(view);
+    let snapshots = snapshots(view);
     let groups = volume_groups::groups(view.state);
     let group_of: BTreeMap<&VolumeName, &VolumeGroup> = groups
         .iter()
@@ -37,7 +38,7 @@ pub fn volume_views(
             view,
             volume,
             group_of.get(&volume.name).copied(),
-            &kept_copies,
+            &snapshots,
         )
     };
 
@@ -65,20 +66,20 @@ fn of_volume(
     view: ClusterView<'_>,
     volume: &Volume,
     group: Option<&VolumeGroup>,
-    kept_copies: &[KeptCopyView],
+    snapshots: &[SnapshotView],
 ) -> VolumeView {
     let name = &volume.name;
     let services = view.state.services_with_volume(name);
     let protection = group
         .map(|it| replications::protection(view, it, name))
         .unwrap_or_default();
-    let kept_copies = kept_copies.iter().filter(|it| it.volumes.contains(name));
+    let snapshots = snapshots.iter().filter(|it| it.volumes.contains(name));
 
     let mut holders = Vec::from_iter(volume.holders.keys().map(|it| holder(view, volume, *it)));
     holders.sort_by_key(|it| (!it.is_home(), it.node_name.clone()));
 
     let last_snapshot = view.state.backups().snapshots_of(name).next();
-    let last_backup = last_snapshot.map(|snapshot| PointTime {
+    let last_backup = last_snapshot.map(|snapshot| SyncTime {
         wall: snapshot.time,
         age: Some(Duration::from_millis(
             view.now.wall.0.saturating_sub(snapshot.time.0),
@@ -104,7 +105,7 @@ fn of_volume(
         move_failure: volume.move_failure.clone().unwrap_or_default(),
         last_backup,
         size_bytes: protection.size_bytes,
-        kept_copies: kept_copies.cloned().collect(),
+        snapshots: snapshots.cloned().collect(),
         action: group.and_then(|it| action(view, it, name)),
         can_add_standby: group.is_some_and(|it| can_add_standby(view, it)),
         restore_nodes: match group {
@@ -127,8 +128,6 @@ fn holder(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> HolderView {
 
     let role = if volume.home_node() == Some(node) {
         HolderRole::Home
-    } else if view.state.kept_in_place(volume, node).is_some() {
-        HolderRole::KeptCopy
     } else {
         HolderRole::Other
     };
@@ -160,8 +159,8 @@ fn has_just_arrived(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> boo
 
 fn action(view: ClusterView<'_>, group: &VolumeGroup, volume: &VolumeName) -> Option<VolumeAction> {
     let state = view.state;
-    if group.changing_home(state).is_some() {
-        let is_moving = state.replications_of(volume).any(|it| it.step.is_move());
+    if let Some(operation) = group.operation(state) {
+        let is_moving = operation.kind == OperationKind::Move;
         return is_moving.then_some(VolumeAction::CancelMove);
     }
 
@@ -190,7 +189,7 @@ fn can_add_standby(view: ClusterView<'_>, group: &VolumeGroup) -> bool {
 
 fn restore_nodes(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<String> {
     let state = view.state;
-    if data::is_busy(view, group) {
+    if group.is_busy(state) {
         return Vec::new();
     }
     if state.is_up(group.home) {

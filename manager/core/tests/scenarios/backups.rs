@@ -1,6 +1,6 @@
 //! Backups continue after failures, and no restore destroys the only newer copy.
 
-use crate::world::one_volume::{THREE_MANAGERS, WITH_STANDBY};
+use crate::world::one_volume::THREE_MANAGERS;
 use crate::world::{after, play};
 
 /// Plays the commands after a backup of the volume `data` on `a`. Returns the last output.
@@ -114,13 +114,13 @@ fn a_snapshot_that_has_expired_since_the_state_was_saved_is_not_lost() {
 fn a_restore_stops_the_task_only_after_the_download() {
     let downloading = "restore data a\nplan";
     let step = |commands: &str| after_backup(&format!("{commands}\nplan\nreplications"));
-    assert_eq!(step(downloading), "data on a: Downloading");
+    assert_eq!(step(downloading), "data on a: Restore Preparing");
 
     let downloaded = format!("{downloading}\na installed\nplan");
-    assert_eq!(step(&downloaded), "data on a: Fencing(User)");
+    assert_eq!(step(&downloaded), "data on a: Restore Stopping");
     assert_eq!(
         step(&format!("{downloaded}\nplan\ndb.1 shutdown")),
-        "data on a: Promoting(User)"
+        "data on a: Restore Installing"
     );
 }
 
@@ -134,74 +134,11 @@ fn a_restored_cluster_does_not_prefer_a_snapshot_to_a_standby() {
 }
 
 #[test]
-fn no_old_copy_expires_after_the_cluster_is_restored() {
-    let moved = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan";
-    let old_copy = |commands| after_backup(&format!("{moved}\n{commands}kept"));
-
-    assert_eq!(old_copy(""), "a: Moved, expires");
-    assert_eq!(old_copy("restore-cluster\n"), "a: Moved, stays");
-}
-
-#[test]
 fn the_remedy_for_lost_data_is_its_backup() {
     let why = after_backup("db.1 failed\nvolumes a\nplan\nadvance 10s\nplan\nremedies db");
 
-    assert!(why.contains("skep volume restore data"), "{why}");
+    assert!(why.contains("skep snapshot restore data"), "{why}");
     assert!(!why.contains("--forget"), "{why}");
-}
-
-#[test]
-fn a_snapshot_whose_changes_were_undone_is_neither_advised_nor_restored_without_a_warning() {
-    let backup = "advance 1m\nbackup start\nbackup\nadvance 1m";
-    let undone = format!(
-        "{backup}\nrestore data a oldest\nplan\na installed\nplan\nplan\ndb.1 shutdown\nplan
-        a installed\nplan\na installed\nsettle"
-    );
-    let advice = |commands: &str| after_backup(&format!("{commands}\ndown a\nplan\nremedies db"));
-    let warnings = |commands: &str| after_backup(&format!("{commands}\nrestore data a"));
-
-    assert!(
-        advice(&undone).contains("--snapshot"),
-        "{}",
-        advice(&undone)
-    );
-    assert!(warnings(&undone).contains("that you have undone"));
-
-    for commands in [backup.to_owned(), format!("{undone}\n{backup}")] {
-        assert!(advice(&commands).contains("restore --node NODE data"));
-        assert!(!warnings(&commands).contains("undone"));
-    }
-}
-
-#[test]
-fn trying_the_undone_data_once_more_does_not_end_the_warning() {
-    let step = "a installed-over-data\nplan";
-    let installed = format!(
-        "plan\n{step}\nplan\ndb.1 shutdown\nplan\n{step}\n{step}\nsettle\n{step}\nadvance 1m"
-    );
-    let undone =
-        format!("advance 1m\nbackup start\nbackup\nadvance 1m\nrestore data a oldest\n{installed}");
-    let warns =
-        |commands: &str| after_backup(&format!("{commands}\nrestore data a")).contains("undone");
-
-    let tried = format!("{undone}\nuse-kept\n{installed}");
-    assert!(warns(&undone));
-    assert!(!warns(&tried));
-    assert!(warns(&format!("{tried}\nuse-kept\n{installed}")));
-}
-
-#[test]
-fn a_backup_that_is_newer_than_the_standby_is_named() {
-    let backup = "advance 1m\nbackup start\nbackup";
-    let advice = |commands: &str| after_backup(&format!("{commands}\ndown a\nplan\nremedies db"));
-
-    let older = advice(&format!("{WITH_STANDBY}\n{backup}"));
-    assert!(older.contains("skep volume failover data"), "{older}");
-    assert!(older.contains("skep volume restore"), "{older}");
-
-    let newer = advice(&format!("{backup}\nadvance 1m\n{WITH_STANDBY}"));
-    assert!(newer.contains("skep volume failover data"), "{newer}");
-    assert!(!newer.contains("skep volume restore"), "{newer}");
 }
 
 #[test]
@@ -240,6 +177,6 @@ fn after_a_theft_nothing_is_saved_and_the_stolen_volume_can_be_restored() {
     );
     assert_eq!(
         after_backup(&format!("{stolen}\nrestore data b\nplan\nreplications")),
-        "data on b: Downloading"
+        "data on b: Restore Preparing"
     );
 }

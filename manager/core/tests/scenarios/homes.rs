@@ -235,27 +235,6 @@ fn a_deployment_on_another_manager_moves_nothing() {
 }
 
 #[test]
-fn a_renamed_folder_asks_if_it_may_have_an_old_copy() {
-    let asked = |command: &str| {
-        last_output(&format!(
-            "node a
-             node b
-             files a /shop/db
-             deploy a db replicas=1 volume=./shop/db
-             settle
-             remove db
-             settle
-             set-home /shop/db b
-             asks {command}"
-        ))
-    };
-
-    expect!["asks: db2 would start with /store/db on a. If that folder was /shop/db before, it has old data: the current data is on b. To keep that, give the folder its old name again, and first run `skep volume mv /shop/db a`"].assert_eq(&asked("deploy a db2 replicas=1 volume=./store/db"));
-    expect!["asks nothing"].assert_eq(&asked("deploy a db2 replicas=1 volume=./store/cache"));
-    expect!["asks nothing"].assert_eq(&asked("deploy b db2 replicas=1 volume=./store/db"));
-}
-
-#[test]
 fn a_stack_that_is_deployed_again_with_another_path_asks() {
     check(
         "node a
@@ -521,7 +500,7 @@ fn removing_a_node_names_its_copy_of_a_volume_without_a_home() {
             db.1 removed
             service db dropped
             --
-            asks: a has a copy of bind mount /srv/db that may have data that is nowhere else, and that skep no longer lists afterwards (see `skep volume inspect /srv/db`)
+            asks: this gives up the copies of bind mount /srv/db on a, which may have data that is nowhere else
         "#]],
     );
 }
@@ -563,7 +542,11 @@ fn only_a_command_changes_a_home() {
          settle
          asks update db constraint=node.hostname==b
          plan
+         set-home data b
+         scale db 0
+         settle
          asks set-home data b
+         scale db 1
          settle
          copies",
         expect![[r#"
@@ -576,18 +559,20 @@ fn only_a_command_changes_a_home() {
             db.1 waits: no suitable node: 1 not matching node.hostname==b, 1 not the home of volume data (it is on a)
             next plan in 599999 ms
             --
+            refuses: db.1 uses data on a: stop its service first, or move the data with `skep volume mv`
+            --
+            db completed
+            db.1 on a remove
+            db.1 removed
+            --
+            db.1 removed
+            --
             asks: no data is copied from a: tasks use whatever b has as volume data, which may be nothing
             --
-            db.1 on a shutdown
-            db.1 on b placed
-            next plan in 599997 ms
+            db.1 on b new
             --
-            db.1 on b running
-            next plan in 599995 ms
             --
-            next plan in 5000 ms
-            --
-            data: kept on a
+            data: unused on a
             data: home on b
         "#]],
     );
@@ -1151,7 +1136,10 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
          node b
          service db replicas=1 volume=data
          settle
+         scale db 0
+         settle
          set-home data b
+         scale db 1
          settle
          down b
          forget-volume data",
@@ -1159,12 +1147,14 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
             db.1 on a new
             --
             --
-            db.1 on a shutdown
+            db.1 on a remove
+            --
+            db.1 removed
+            --
             db.1 on b new
             --
             --
-            --
-            a has a kept copy of data, from before other data was put to use, which tasks would start with: use it with `skep volume kept use dybac7qbs1fqs`, or first remove that copy with `skep volume kept rm dybac7qbs1fqs`
+            a has other files as data, which tasks would start with: use them with `skep volume update --home a data`, or first run `skep volume rm --node a data`
         "#]],
     );
 }
@@ -1375,6 +1365,7 @@ fn a_new_home_for_a_part_of_a_group_names_the_rest() {
          settle
          volumes a rows uploads
          node b
+         down a
          plan
          asks set-home rows b",
     );

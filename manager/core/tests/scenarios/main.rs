@@ -36,6 +36,7 @@ mod plan;
 mod replications;
 mod restart_delay;
 mod sidecars;
+mod snapshots;
 mod spare_copies;
 mod status;
 mod thefts;

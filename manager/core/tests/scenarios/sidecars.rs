@@ -153,7 +153,7 @@ fn the_volumes_of_a_sidecar_and_its_owner_move_together() {
             app.1 on a placed
             --
             --
-            data,keys on b: Copying
+            data,keys on b: Move Preparing
         "#]],
     );
 }

@@ -102,6 +102,8 @@ pub(crate) struct Agent {
     inspected_paths: BTreeSet<String>,
     /// `crate::lives` carries them out.
     pub(crate) replications: Vec<ReplicationOrder>,
+    /// The named volumes that it protects from prunes, once the leader has said which those are.
+    pub(crate) volumes_in_use: Option<BTreeSet<String>>,
     pub(crate) home: HomeReport,
     pub(crate) has_handed_over: bool,
     is_leaving: bool,
@@ -140,6 +142,7 @@ impl Agent {
             listed: None,
             inspected_paths: BTreeSet::new(),
             replications: Vec::new(),
+            volumes_in_use: None,
             home: HomeReport::default(),
             has_handed_over: false,
             is_leaving: false,
@@ -528,7 +531,7 @@ pub(crate) fn on_command(world: &mut World, node: NodeId, id: SessionId, command
             agent.volumes_to_remove = names;
             watch::report_images(world, node);
         }
-        AgentCommand::VolumesInUse(_) => {}
+        AgentCommand::VolumesInUse(names) => agent.volumes_in_use = Some(names),
         AgentCommand::Replications(orders) => agent.replications = orders,
         AgentCommand::LeaseVersion(version) => {
             world

@@ -112,7 +112,6 @@ impl World {
             Question::NewKeys => facts.new_keys = Some(self.new_keys()),
 
             // The nodes check their disks again when they act, and the simulation plays that.
-            Question::Place(place) => drop(facts.places.insert(place, Ok(()))),
             Question::CreateVolume { .. } => facts.created_volume = Some(Ok(())),
 
             // No time passes during a command, so each wait ends in its timeout.

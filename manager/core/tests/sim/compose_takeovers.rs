@@ -122,7 +122,7 @@ fn the_standby_of_the_file_covers_the_anonymous_volume() {
     case.recover();
 
     let volume = VolumeName::new(ANONYMOUS);
-    let mut standbys = case.state().replications();
+    let mut standbys = case.state().standbys();
     assert!(standbys.any(|it| it.volumes.contains(&volume)));
 }
 

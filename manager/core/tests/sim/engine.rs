@@ -134,22 +134,6 @@ impl Engine {
         }
     }
 
-    /// Removes a volume that no container has mounted, and creates an empty one with its name.
-    /// Returns whether it did.
-    pub(crate) fn replace_volume(&mut self, name: &str, now: u64) -> bool {
-        let is_mounted = self.containers.values().any(|it| it.volumes.contains(name));
-        if is_mounted || self.foreign.is_some() || !self.volumes.contains_key(name) {
-            return false;
-        }
-
-        let empty = NamedVolume {
-            instance: Some(VolumeInstance(now)),
-            is_empty: true,
-        };
-        self.volumes.insert(name.to_owned(), empty);
-        true
-    }
-
     /// Returns whether the volume was empty.
     pub(crate) fn fill_volume(&mut self, name: &str) -> bool {
         let volume = self.volumes.get_mut(name);
@@ -726,6 +710,24 @@ pub(crate) fn remove(world: &mut World, node: NodeId, task: TaskId) {
             },
         );
     }
+}
+
+/// Removes a path, or a named volume together with the stopped containers that have it.
+pub(crate) fn remove_data(world: &mut World, node: NodeId, name: &str) {
+    let engine = &mut world.machine_mut(node).engine;
+    let users = engine
+        .containers
+        .iter()
+        .filter(|(_, it)| it.volumes.contains(name));
+    let tasks = Vec::from_iter(users.map(|(task, _)| *task));
+
+    engine.paths.remove(name);
+    if engine.volumes.remove(name).is_some() {
+        for task in tasks {
+            remove(world, node, task);
+        }
+    }
+    agent::images_changed(world, node);
 }
 
 /// Sends an event to the agent, in order. Some events are lost, as with a slow reader.

@@ -37,6 +37,14 @@ impl Client {
         Ok(self.read(response).try_into()?)
     }
 
+    pub async fn backup_status_if_set_up(&self) -> Result<Option<BackupStatus>, Error> {
+        match self.backup_status().await {
+            Ok(status) => Ok(Some(status)),
+            Err(error) if error.kind() == crate::ErrorKind::Conflict => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the IDs of the recorded snapshots that the repository does not have.
     pub async fn lost_snapshots(&self) -> Result<Vec<String>, Error> {
         let mut control = self.control().await?;

@@ -41,7 +41,7 @@ use proto::v1;
 pub enum RollbackTarget {
     Version(Option<u32>),
     /// The data, and the version that has written it.
-    RestorePoint(Option<u32>),
+    WithData(Option<u32>),
 }
 
 impl Client {
@@ -134,7 +134,7 @@ impl Client {
         let stack = stack.clone();
         let command = match target {
             RollbackTarget::Version(to) => Command::RollBackStack { stack, to },
-            RollbackTarget::RestorePoint(point) => Command::RollBackStackWithData { stack, point },
+            RollbackTarget::WithData(to) => Command::RollBackStackWithData { stack, to },
         };
 
         Accepted::read(self.send(&command, risks).await?)

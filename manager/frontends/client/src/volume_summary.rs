@@ -3,11 +3,11 @@
 use crate::docker_json::holder_state;
 use common::formats::units::{display_age, display_bytes};
 use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
+    CopyState, CopyView, HolderRole, HolderState, HolderView, NodePresence, SnapshotView,
     VolumeView,
 };
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 pub fn home(volume: &VolumeView) -> String {
     holders(volume, HolderView::is_home)
@@ -22,14 +22,19 @@ pub fn other_copies(volume: &VolumeView) -> String {
     let mut texts: Vec<String> = others.map(node).collect();
 
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for copy in &volume.kept_copies {
-        *counts.entry(&copy.node_name).or_default() += 1;
+    for snapshot in volume
+        .snapshots
+        .iter()
+        .filter(|it| it.kind != SnapshotView::OF_STANDBY)
+    {
+        *counts.entry(&snapshot.node_name).or_default() += 1;
     }
-    texts.extend(
-        counts
-            .iter()
-            .map(|(node, count)| format!("{node} ({count} kept)")),
-    );
+    texts.extend(counts.iter().map(|(node, count)| {
+        format!(
+            "{node} ({count} snapshot{})",
+            if *count == 1 { "" } else { "s" }
+        )
+    }));
     texts.join(", ")
 }
 
@@ -47,7 +52,6 @@ fn node(holder: &HolderView) -> String {
     let remark = match holder.state {
         _ if holder.presence == NodePresence::Removed => "on a removed node",
         HolderState::Leaving | HolderState::Lost => holder_state(holder),
-        HolderState::Present if holder.role == HolderRole::KeptCopy => "kept",
         HolderState::Present if !holder.presence.is_up() => "down",
         HolderState::Present => return holder.node_name.clone(),
     };
@@ -80,13 +84,11 @@ fn copy(copy: &CopyView) -> String {
     format!("{} ({remark})", copy.node_name)
 }
 
-/// Returns when skep removes the copy by itself.
-pub fn expiry(copy: &KeptCopyView) -> String {
-    match copy.expires_in {
-        None => "never".to_owned(),
-        Some(Duration::ZERO) => "when the home has its data".to_owned(),
-        Some(left) => format!("in {}", display_age(left).to_lowercase()),
-    }
+/// Returns each snapshot once, although all of its volumes list it.
+pub fn snapshots(volumes: &[VolumeView]) -> Vec<&SnapshotView> {
+    let mut seen = BTreeSet::new();
+    let all = volumes.iter().flat_map(|it| &it.snapshots);
+    all.filter(|it| seen.insert(it.id)).collect()
 }
 
 pub fn last_backup(volume: &VolumeView) -> String {

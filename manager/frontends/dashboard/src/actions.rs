@@ -1,7 +1,7 @@
 //! What the buttons do.
 //!
 //! A form has the field `action`, and for most actions a `subject`, which names a service, stack,
-//! node, volume or kept copy. Some have a `value` too.
+//! node, volume or snapshot. Some have a `value` too.
 
 use crate::error::PageError;
 use crate::fields::Fields;
@@ -60,8 +60,8 @@ actions! {
     FailOver = "failover",
     AcceptLoss = "accept-loss",
     AddStandby = "add-standby",
-    UseKeptCopy = "use-kept",
-    RemoveKeptCopy = "remove-kept",
+    RestoreSnapshot = "restore-snapshot",
+    RemoveSnapshot = "remove-snapshot",
     Restore = "restore",
     BackUp = "backup",
     PruneImages = "prune",
@@ -154,8 +154,14 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
                 ..StandbyPolicyUpdate::default()
             }),
         },
-        Action::UseKeptCopy => Command::UseKeptCopy { id: name },
-        Action::RemoveKeptCopy => Command::RemoveKeptCopy { id: name },
+        Action::RestoreSnapshot => Command::RestoreVolume {
+            restore: VolumeRestore {
+                volume: name,
+                snapshot: Some(form.parse("value")?),
+                ..VolumeRestore::default()
+            },
+        },
+        Action::RemoveSnapshot => Command::RemoveSnapshot { id: name },
         Action::Restore => Command::RestoreVolume {
             restore: VolumeRestore {
                 volume: name,

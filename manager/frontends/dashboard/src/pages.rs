@@ -1,6 +1,7 @@
 //! The pages. Each is a list of sections with IDs, which live updates replace.
 
 mod alerts;
+mod backups;
 mod cache;
 mod chart;
 mod data;
@@ -11,7 +12,6 @@ mod failover;
 mod forecast;
 mod forms;
 mod images;
-mod kept_copies;
 mod logs;
 mod node;
 mod overview;

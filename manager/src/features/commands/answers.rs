@@ -9,7 +9,6 @@ use common::formats::text::one_line;
 use common::volume::writers::RunningWriter;
 use futures_util::future::join_all;
 use manager_core::commands::{Facts, Question};
-use manager_core::requests::kept_copies::Place;
 use manager_core::requests::networks;
 use proto::v1::{self, frame, open_stream::Request};
 use std::time::Duration;
@@ -18,7 +17,6 @@ use std::time::Duration;
 const WRITERS_LIMIT: Duration = Duration::from_secs(3);
 /// The names reach a terminal and the Raft log.
 const WRITERS_MAX: usize = 256;
-const PLACE_LIMIT: Duration = Duration::from_secs(10);
 /// By default, a task has ten seconds to stop.
 const LAST_TASKS_LIMIT: Duration = Duration::from_secs(15);
 
@@ -49,10 +47,6 @@ pub(super) async fn add(cluster: &ClusterHandle, question: Question, facts: &mut
         Question::Writers(nodes) => {
             let answers = join_all(nodes.iter().map(|it| writers_on(cluster, *it))).await;
             facts.writers.extend(nodes.into_iter().zip(answers));
-        }
-        Question::Place(place) => {
-            let answer = check_place(cluster, &place).await;
-            facts.places.insert(place, answer);
         }
         Question::CreateVolume { node, volume } => {
             let request = Request::CreateVolume((&*volume).into());
@@ -87,18 +81,6 @@ pub(super) async fn add(cluster: &ClusterHandle, question: Question, facts: &mut
 
 fn for_user<T>(answer: Result<T, impl ToString>) -> Result<T, String> {
     answer.map_err(|error| error.to_string())
-}
-
-async fn check_place(cluster: &ClusterHandle, place: &Place) -> Result<(), String> {
-    let streams = cluster.streams();
-    streams.wait_for_reconnect(place.node).await;
-
-    let request = Request::CheckPlace(v1::PlaceOfCopy {
-        path: place.path.clone(),
-        must_exist: place.must_exist,
-    });
-    let answer = streams.ask_in_session(place.node, request, PLACE_LIMIT);
-    for_user(answer.await).map(drop)
 }
 
 async fn writers_on(cluster: &ClusterHandle, node: NodeId) -> Vec<RunningWriter> {

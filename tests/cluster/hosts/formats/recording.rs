@@ -90,7 +90,7 @@ fn use_cluster(lab: &Lab) {
 
     lab.wait_for("the standby is complete", WAIT_LIMIT, || {
         manager
-            .shell("test -e /var/lib/skep/copies/*/point")
+            .shell("skep snapshot ls | grep ' standby  *rasp1 .* ancestor'")
             .is_ok()
     });
 }

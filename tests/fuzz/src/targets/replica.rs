@@ -1,7 +1,7 @@
 //! The copier's format: what the home of a volume sends to a standby.
 
 use crate::Verdict;
-use copier::{Options, Replica, Sender, Volume};
+use copier::{Markers, Options, Replica, Sender, Volume};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -55,8 +55,7 @@ fn record_two_points() -> Result<Vec<u8>, Box<dyn std::error::Error>> {
         }],
         max_pause: Duration::from_secs(1),
         scratch_folder: parent.path().to_owned(),
-        inner_volumes: Vec::new(),
-        generation_files: Vec::new(),
+        markers: Markers::default(),
     };
     let mut stream = Recorder::new(&near, &near);
     let mut sender = Sender::connect(&mut stream, options)?;

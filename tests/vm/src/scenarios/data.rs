@@ -72,7 +72,7 @@ pub(super) fn move_and_restore(lab: &Lab<'_>) {
 
     manager.shell("rm /root/data/random").ok();
     manager
-        .shell("skep volume restore -d --yes files_rows")
+        .shell("skep snapshot restore -d --yes files_rows")
         .ok();
     wait_for_copy(manager);
     assert_eq!(manager.shell(DESCRIBE_FILES).ok(), files);

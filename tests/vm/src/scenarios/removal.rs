@@ -23,7 +23,7 @@ const KINDS: [&str; 7] = [
 const RECORDS_OF_DATA: [&str; 3] = [
     "/var/lib/skep/copies",
     "/var/lib/skep/foreign-data",
-    "/var/lib/skep/generations",
+    "/var/lib/skep/markers",
 ];
 
 #[derive(Clone, Copy, Debug)]

@@ -42,7 +42,7 @@ impl Scan<'_> {
         }
 
         self.summary.file_count += 1;
-        self.summary.size_bytes += stored_bytes(found.status);
+        self.summary.size_bytes += source::stored_bytes(found.status);
         if object.state == State::Clean(stamp) {
             return Ok(content);
         }
@@ -56,9 +56,9 @@ impl Scan<'_> {
                 budget_bytes: 1.., ..
             } if self.take_reflink(found, stamp)? => return Ok(content),
             Pass::Check => reflinks::flush_ahead(found),
-            Pass::List | Pass::Copy | Pass::Paused { .. } | Pass::Stopped => {}
+            Pass::List | Pass::Copy | Pass::Paused { .. } | Pass::Stopped | Pass::Snapshot => {}
         }
-        self.summary.dirty_bytes += stored_bytes(found.status);
+        self.summary.dirty_bytes += source::stored_bytes(found.status);
 
         let action = self.choose_action(state, found.status);
         if action == Action::Skip || !self.read_file(found, stamp, action)? {
@@ -69,7 +69,7 @@ impl Scan<'_> {
             return Ok(content);
         }
 
-        let bytes = stored_bytes(found.status);
+        let bytes = source::stored_bytes(found.status);
         if self.summary.largest_dirty.is_none_or(|it| it.bytes < bytes) {
             self.summary.largest_dirty = Some(DirtyFile { bytes, stamp });
         }
@@ -82,11 +82,11 @@ impl Scan<'_> {
         match self.pass {
             Pass::Check | Pass::Copy if is_listed => Action::FlushAndRead,
             Pass::List | Pass::Check => Action::Skip,
-            Pass::Copy | Pass::Stopped => Action::Read,
+            Pass::Copy | Pass::Stopped | Pass::Snapshot => Action::Read,
             // Once a file is left out, this pause cannot lead to a point, and should end soon.
             Pass::Paused { .. } if self.summary.is_incomplete => Action::Skip,
             Pass::Paused { budget_bytes, .. } => {
-                if self.summary.read_bytes + stored_bytes(status) <= budget_bytes {
+                if self.summary.read_bytes + source::stored_bytes(status) <= budget_bytes {
                     Action::Read
                 } else {
                     Action::Skip
@@ -121,7 +121,7 @@ impl Scan<'_> {
         )?;
         self.summary.read_time += started_at.elapsed();
 
-        if !self.pass.allows_writers() {
+        if matches!(self.pass, Pass::Paused { .. } | Pass::Stopped) {
             self.check_unchanged(&file, stamp)?;
         }
         Ok(true)
@@ -184,9 +184,4 @@ fn next_state(pass: Pass, state: State, found: Found<'_>, stamp: Stamp) -> State
     } else {
         State::Dirty
     }
-}
-
-/// Returns the size of a file without its holes, which cost no time.
-pub(super) fn stored_bytes(status: &Statx) -> u64 {
-    status.stx_size.min(status.stx_blocks.saturating_mul(512))
 }

@@ -1,7 +1,7 @@
 //! A reflink is a copy that shares its blocks with the original. A pause takes one of each large
 //! file, which needs no reading. The sender reads them when the writers run again.
 
-use super::{Found, Scan, files};
+use super::{Found, Scan};
 use crate::sender::error::SendError;
 use crate::sender::source::{self, Inode};
 use crate::sender::stamp::{Stamp, State};
@@ -57,7 +57,7 @@ impl Scan<'_> {
             inode: found.source.inode(found.status),
             path: self.path.clone(),
             size_bytes: found.status.stx_size,
-            stored_bytes: files::stored_bytes(found.status),
+            stored_bytes: source::stored_bytes(found.status),
         });
         Ok(true)
     }
@@ -92,5 +92,5 @@ pub(super) fn flush_ahead(found: Found<'_>) {
 }
 
 fn is_worth_a_reflink(found: Found<'_>) -> bool {
-    found.source.may_have_reflinks && files::stored_bytes(found.status) >= REFLINK_BYTES_MIN
+    found.source.may_have_reflinks && source::stored_bytes(found.status) >= REFLINK_BYTES_MIN
 }

@@ -20,6 +20,11 @@ impl Snapshot {
         snapshot
     }
 
+    pub(crate) fn of_replica(folder: &Path) -> Self {
+        let replica = copier::Replica::open(folder).unwrap();
+        Self::of(&replica.checkout().unwrap())
+    }
+
     #[track_caller]
     pub(crate) fn assert_equals(&self, expected: &Self) {
         for path in self.0.keys().chain(expected.0.keys()) {

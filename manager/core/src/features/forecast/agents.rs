@@ -7,6 +7,7 @@ use super::trial::Trial;
 use crate::planner::memory;
 use crate::state::change::Change;
 use crate::state::homes::{self, Tie};
+use crate::state::replications;
 use common::NodeId;
 use common::container::{ContainerNetwork, ContainerSpec, ImageShare};
 use common::forecast::Caveat;
@@ -15,9 +16,8 @@ use common::service::TaskSpec;
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::volume::NamedVolume;
 use common::volume::home_report::HomeReport;
-use common::volume::replication::{
-    Installation, PointTime, Replication, ReplicationReport, ReplicationStep,
-};
+use common::volume::replication::{ReplicationOrder, ReplicationReport, ReplicationWork, SyncTime};
+use common::volume::snapshot::SnapshotContent;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,8 +37,13 @@ impl Trial<'_> {
             }
         }
 
-        for replication in state.replications().filter(|it| state.is_up(it.target)) {
-            has_news |= self.replicate(replication);
+        for node in state.nodes().filter(|it| !it.status.state.is_down()) {
+            for order in replications::orders(&state, node.id)
+                .iter()
+                .filter(|it| it.target == node.id)
+            {
+                has_news |= self.carry_out(order);
+            }
         }
 
         for node in state.nodes().filter(|it| !it.status.state.is_down()) {
@@ -175,42 +180,43 @@ impl Trial<'_> {
         }
     }
 
-    /// Syncs a standby, or installs its volumes.
-    fn replicate(&mut self, replication: &Replication) -> bool {
-        let real = self.before.state.replication(replication.id);
-        let real_report = real.and_then(|it| self.before.reported.replication_report(it));
-        if real_report.is_some_and(|it| it.failure.is_some()) {
+    /// Returns whether the report is the first one on this order.
+    fn carry_out(&mut self, order: &ReplicationOrder) -> bool {
+        let real = self.before.reported.last_report_on(order.id);
+        let is_source_up = self.cluster.state.is_up(order.source);
+        let succeeds = match order.work {
+            ReplicationWork::Sync | ReplicationWork::LastSync => is_source_up,
+            ReplicationWork::Install | ReplicationWork::Remove => true,
+            ReplicationWork::CatchUp
+            | ReplicationWork::Pause
+            | ReplicationWork::Fetch
+            | ReplicationWork::Archive
+            | ReplicationWork::Keep => false,
+        };
+        if !succeeds || real.is_some_and(|it| it.failure.is_some()) {
             return false;
+        }
+
+        if order.work == ReplicationWork::Install {
+            self.create_volumes(order.target, order.volumes.iter().map(|it| &it.name));
         }
 
         let now = self.cluster.now;
-        let is_source_up = self.cluster.state.is_up(replication.source);
-        let mut report = ReplicationReport {
-            version: replication.version,
+        let report = ReplicationReport {
+            version: order.version,
+            work: order.work,
+            content: Some(SnapshotContent::default()),
+            synced: Some(SyncTime {
+                wall: now.wall,
+                age: Some(Duration::ZERO),
+            }),
+            is_done: true,
             ..ReplicationReport::default()
         };
 
-        if replication.step == ReplicationStep::Standby && is_source_up {
-            report.has_caught_up = true;
-            report.point = Some(PointTime {
-                wall: now.wall,
-                age: Some(Duration::ZERO),
-            });
-        } else if matches!(replication.step, ReplicationStep::Promoting(_)) {
-            self.create_volumes(replication.target, replication.volumes.iter());
-            report.result = Some(Installation {
-                installed: replication.volumes.clone(),
-                ..Installation::default()
-            });
-        } else {
-            return false;
-        }
-
         let reported = &mut self.cluster.reported;
-        let is_news = reported.replication_report(replication).is_none();
-        let reports = [(replication.id, report)].into();
-        reported.set_replications(&self.cluster.state, replication.target, reports, now);
-
+        let is_news = reported.report_on(order.id, order.version).is_none();
+        reported.set_replication(order.id, report, now);
         if is_news {
             self.planner.on_replications_reported();
         }

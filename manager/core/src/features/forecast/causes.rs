@@ -149,7 +149,7 @@ fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> Problem {
 
     // The agents of a trial leave a failover unfinished only after a real failure.
     let obstacle = match failover::plan_automatic(draft, &group, policy, draft.now.at) {
-        Err(obstacle) if group.changing_home(draft.state).is_none() => obstacle.to_string(),
+        Err(obstacle) if group.operation(draft.state).is_none() => obstacle.to_string(),
         Ok(_) | Err(_) => "its last sync has failed".to_owned(),
     };
     no_failover(volume, &obstacle)
@@ -194,8 +194,8 @@ fn copied_group(draft: &Draft<'_>, volume: &VolumeName) -> Result<VolumeGroup, V
     }
 
     let candidates = failover::candidates(draft, &group);
-    let has_standby = candidates.iter().any(|it| it.replication.kept.is_none());
-    if has_standby || group.changing_home(draft.state).is_some() {
+    let has_standby = !candidates.is_empty();
+    if has_standby || group.operation(draft.state).is_some() {
         Ok(group)
     } else {
         Err(volume.clone())

@@ -100,17 +100,14 @@ fn prevented_failovers(
 ) -> Result<BTreeMap<ServiceId, Effect>, Exhausted> {
     let state = &cluster.state;
     let mut effects = BTreeMap::new();
-    if state
-        .replications()
-        .all(|it| it.kept.is_some() || state.is_up(it.source))
-    {
+    if state.standbys().all(|it| state.is_up(it.primary)) {
         return Ok(effects);
     }
     budget.spend(state.volumes().count() + state.services().count())?;
 
     for group in volume_groups::groups(state) {
-        let standbys = group.standbys(state).chain(group.changing_home(state));
-        let targets = Vec::from_iter(standbys.map(|it| it.target).filter(|it| state.is_up(*it)));
+        let standbys = group.standbys(state);
+        let targets = Vec::from_iter(standbys.map(|it| it.node).filter(|it| state.is_up(*it)));
 
         let can_fail_over = !state.is_up(group.home) && !targets.is_empty();
         let needs_node = quorum != QuorumOutcome::Kept || targets == [node];
@@ -199,13 +196,8 @@ fn run_trial<'a>(
     trial.cluster.reported.set_up_to_date(node.id, false);
     trial.cluster.reported.grant_lease(node.id, cluster.now.at);
 
-    let standbys = cluster
-        .state
-        .replications()
-        .filter(|it| it.source == node.id);
-    let failover_after = standbys
-        .filter_map(|it| Some(it.standby?.failover_after))
-        .max();
+    let standbys = cluster.state.standbys().filter(|it| it.primary == node.id);
+    let failover_after = standbys.map(|it| it.policy.failover_after).max();
     let limit = BACKOFF_MAX.saturating_add(failover_after.unwrap_or_default());
 
     trial.run(budget, limit, |trial| {
@@ -316,17 +308,13 @@ fn lost_time(trial: &Trial<'_>, volume: &VolumeName) -> Option<Duration> {
         return None;
     }
 
-    let copies = before
+    let standby = before
         .state
-        .replications_of(volume)
-        .filter(|it| it.target == home);
-    let standby = copies.min_by_key(|it| it.kept.is_some())?;
+        .standbys_of(volume)
+        .find(|it| it.node == home)?;
 
-    let age = before
-        .reported
-        .replication_point(standby.id)?
-        .age_at(before.now.at);
-    let interval = standby.standby.map(|it| it.every).unwrap_or_default();
+    let age = before.reported.synced(standby.id)?.age_at(before.now.at);
+    let interval = standby.policy.every;
     Some(age.max(interval).saturating_add(SYNC))
 }
 

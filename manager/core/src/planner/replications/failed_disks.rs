@@ -1,7 +1,7 @@
 //! A home has also failed if it is up, but its tasks cannot use their data. A worn card usually
 //! ends like that: it turns read-only, and the board goes on answering.
 
-use super::{Decision, is_up};
+use super::is_up;
 use crate::planner::draft::Draft;
 use crate::state::homes;
 use crate::state::volume_groups::VolumeGroup;
@@ -9,13 +9,6 @@ use common::ServiceId;
 use common::task::{DesiredState, TaskState};
 use common::volume::VolumeName;
 use common::volume::home_report::DiskFailure;
-use common::volume::replication::{Initiator, Replication, ReplicationStep};
-use std::time::Duration;
-
-/// A read from a failing disk can hang.
-const STALL_LIMIT: Duration = Duration::from_secs(120);
-/// The first attempt may only have met a connection from before a restart.
-const ATTEMPTS_MAX: u32 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FailedDisk<'a> {
@@ -65,30 +58,4 @@ fn lacks_running_task(draft: &Draft<'_>, service: ServiceId) -> bool {
     };
 
     !is_job && wanted().next().is_some() && wanted().all(|it| it.status.state != TaskState::Running)
-}
-
-/// If the last sync fails, the standby takes over with its previous point.
-pub(super) fn while_syncing(
-    draft: &Draft<'_>,
-    replication: &Replication,
-    initiator: Initiator,
-) -> Decision {
-    let has_ended = draft
-        .reported
-        .replication_report(replication)
-        .is_some_and(|report| {
-            let attempts = report.failure.as_ref().map_or(0, |it| it.attempts);
-            report.has_caught_up || report.loss.is_some() || attempts >= ATTEMPTS_MAX
-        });
-
-    let progress_at = draft.reported.replication_progress_at(replication.id);
-    let until = progress_at.max(replication.since.at) + STALL_LIMIT;
-    if has_ended || until <= draft.now.at || !is_up(draft, replication.source) {
-        return Decision::Continue(ReplicationStep::Promoting(initiator));
-    }
-
-    Decision::Wait {
-        reason: "copying what is still readable".to_owned(),
-        until: Some(until),
-    }
 }

@@ -1,29 +1,42 @@
-//! A failover makes a standby the home. It loses what was written after the standby's last point.
+//! A failover makes a standby the primary. Every failover takes the same path:
+//!
+//! 1. The writers stop. If the primary doesn't report that, their lease must have ended.
+//! 2. If the primary's agent answers, the standby tries one last sync. That needs no engine.
+//! 3. The standby installs its latest snapshot, and the loss is stated unless that sync succeeded.
 
 use super::target::{self, Unsuitable};
-use super::{Decision, failed_disks, is_up, leases, push};
+use super::{Decision, failed_disks, failure, is_done, is_up, leases, standbys};
 use crate::planner::at_most_one;
 use crate::planner::draft::Draft;
 use crate::planner::eviction::RECONNECT_WAIT;
-use crate::planner::reported_state::Point;
+use crate::planner::reported_state::Synced;
+use crate::state::State;
+use crate::state::change::Change;
 use crate::state::lookup::{node_name, slot_name};
-use crate::state::replications::ReplicationChange;
+use crate::state::standbys::Standby;
 use crate::state::volume_groups::{self, VolumeGroup};
-use crate::state::{State, kept_copies};
+use crate::state::volume_operations::{
+    Initiator, OperationChange, OperationKind, Step, VolumeOperation,
+};
 use common::formats::units::display_duration;
+use common::node::{DownReason, NodeState};
 use common::task::Task;
-use common::volume::kept::KeptReason;
-use common::volume::replication::{Initiator, Replication, ReplicationFailure, ReplicationStep};
+use common::volume::PathState;
+use common::volume::snapshot::SnapshotContent;
 use common::volume::standby::StandbyPolicy;
-use common::volume::{PathState, VolumeName};
 use common::{Name, NodeId, Timestamp};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A node becomes suitable without an event, such as when it has been up for long enough.
 const OBSTACLE_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// After so many failures, another standby takes over if there is one.
-const PROMOTION_ATTEMPTS: u32 = 3;
+const INSTALL_ATTEMPTS: u32 = 3;
+/// The tasks are down during the last sync, and a read from a failing disk can hang.
+const LAST_SYNC_LIMIT: Duration = Duration::from_secs(120);
+/// The first attempt may only have met a connection from before a restart.
+const LAST_SYNC_ATTEMPTS: u32 = 2;
 /// A machine that has got its certificate connects within seconds.
 const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 
@@ -44,41 +57,54 @@ pub(crate) enum Obstacle {
     Unsuitable { node: String, cause: Unsuitable },
 }
 
-/// A copy that a failover can use.
+/// A standby that has a snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Candidate<'a> {
-    pub(crate) replication: &'a Replication,
-    /// It has all that was written before this time.
-    pub(crate) point: Point,
+    pub(crate) standby: &'a Standby,
+    /// It has everything that was written before this time.
+    pub(crate) synced: Synced,
 }
 
-/// Returns the complete copies of the current timeline on nodes that are up, the newest first.
+/// Returns the complete standbys on nodes that are up, the newest first.
 pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Candidate<'a>> {
     let mut candidates = Vec::new();
-    for replication in draft
+    for standby in draft
         .state
-        .replications()
+        .standbys()
         .filter(|it| it.overlaps(&group.volumes))
     {
-        let is_current = match kept_copies::of_replication(replication) {
-            // The data of a restore point does not fit the version that runs.
-            Some(copy) if copy.kept.reason == KeptReason::Upgraded => false,
-            Some(copy) => !replication.is_set_aside && copy.is_ancestor(draft.state),
-            None => replication.step == ReplicationStep::Standby,
-        };
-        let is_reachable = replication.target != group.home && is_up(draft, replication.target);
-
-        if is_current
-            && replication.rescue.is_none()
-            && is_reachable
-            && let Some(point) = draft.reported.replication_point(replication.id)
+        let content = draft.reported.content_of(standby.id);
+        if is_up(draft, standby.node)
+            && content.is_some_and(|it| !it.is_plain)
+            && let Some(synced) = draft.reported.synced(standby.id)
         {
-            candidates.push(Candidate { replication, point });
+            candidates.push(Candidate { standby, synced });
         }
     }
 
-    candidates.sort_by_key(|it| it.point.age_at(draft.now.at));
+    // One from before a change of the mounts comes last.
+    candidates.sort_by_cached_key(|it| {
+        let rank = draft
+            .reported
+            .content_of(it.standby.id)
+            .map(SnapshotContent::rank);
+        (
+            !group.is_copied_by(it.standby),
+            Reverse(rank),
+            it.synced.age_at(draft.now.at),
+        )
+    });
     candidates
+}
+
+pub(crate) fn start(draft: &Draft<'_>, standby: &Standby, initiator: Initiator) -> Change {
+    Change::VolumeOperation(OperationChange::Start {
+        id: standby.id,
+        kind: OperationKind::Failover(initiator),
+        volumes: standby.volumes.clone(),
+        target: standby.node,
+        epoch: draft.reported.next_epoch(draft.state),
+    })
 }
 
 /// Returns since when the home is down or removed, and `None` if it is up.
@@ -106,28 +132,13 @@ pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool
     group.exists(draft.state) && group.volumes.iter().any(is_missing)
 }
 
-/// Whether a folder that was deleted on the home is gone from the standby too. For example, the
-/// standby of `/srv` makes a kept copy of a deleted `/srv/db`, and then syncs without it.
-pub(crate) fn has_followed_deletion(
-    state: &State,
-    standby: &Replication,
-    volume: &VolumeName,
-) -> bool {
-    let is_inner = volume_groups::outermost(&standby.volumes).all(|it| it != volume);
-    let mut copies = state.replications_of(volume).filter_map(|it| it.kept);
-
-    is_inner
-        && state.is_up(standby.source)
-        && copies.any(|it| it.reason == KeptReason::Emptied && it.version == standby.version)
-}
-
 /// Returns when an automatic failover starts and to which standby, unless the home recovers.
 pub(crate) fn plan_automatic<'a>(
     draft: &Draft<'a>,
     group: &VolumeGroup,
     policy: StandbyPolicy,
     failed_since: Timestamp,
-) -> Result<(Timestamp, &'a Replication), Obstacle> {
+) -> Result<(Timestamp, &'a Standby), Obstacle> {
     let state = draft.state;
 
     let lease = leases::confirmed(state, group);
@@ -157,7 +168,7 @@ pub(crate) fn plan_automatic<'a>(
 }
 
 /// A migration has no lease, and the standby may have half of it.
-fn check_no_migration(state: &State, group: &VolumeGroup) -> Result<(), Obstacle> {
+pub(super) fn check_no_migration(state: &State, group: &VolumeGroup) -> Result<(), Obstacle> {
     let tasks = volume_groups::tasks_using(state, group.home, &group.volumes);
     let mut services = tasks.filter_map(|it| state.service(it.service));
 
@@ -174,32 +185,23 @@ pub(crate) fn choose_standby<'a>(
     draft: &Draft<'a>,
     group: &VolumeGroup,
     policy: StandbyPolicy,
-) -> Result<&'a Replication, Obstacle> {
+) -> Result<&'a Standby, Obstacle> {
     let mut obstacle = None;
-    let mut candidates = candidates(draft, group);
-    candidates.retain(|it| group.is_copied_by(it.replication));
 
-    // A standby is kept if a node fails in the last step of a move. It was in sync until then.
-    let failed_since = failed_since(draft, group);
-    candidates.retain(|it| {
-        it.replication.kept.is_none_or(|kept| {
-            kept.reason == KeptReason::Interrupted
-                && failed_since.is_some_and(|it| it.since(kept.since) <= policy.loss_limit())
-        })
-    });
-    candidates.sort_by_key(|it| it.replication.kept.is_some());
-
-    for Candidate { replication, .. } in candidates {
-        if replication.is_behind {
+    for Candidate { standby, .. } in candidates(draft, group) {
+        if !group.is_copied_by(standby) || draft.state.volume_operation(standby.id).is_some() {
+            continue;
+        }
+        if standby.is_behind {
             let limit = policy.loss_limit();
             obstacle.get_or_insert(Obstacle::TooOld { limit });
             continue;
         }
 
-        match target::check_can_run(draft, group, replication.target) {
-            Ok(()) => return Ok(replication),
+        match target::check_can_run(draft, group, standby.node) {
+            Ok(()) => return Ok(standby),
             Err(cause) => {
-                let node = node_name(draft.state, replication.target);
+                let node = node_name(draft.state, standby.node);
                 obstacle = Some(Obstacle::Unsuitable { node, cause });
             }
         }
@@ -221,22 +223,9 @@ pub(super) fn start_if_due(
 
     match plan_automatic(draft, group, policy, failed_since) {
         Ok((due_at, _)) if due_at > draft.now.at => Some(due_at),
-        // This plan starts to keep what the home has lost, which must end first.
-        Ok((_, standby))
-            if draft
-                .reported
-                .replication_report(standby)
-                .is_some_and(|it| it.loss.is_some()) =>
-        {
-            None
-        }
         Ok((_, standby)) => {
-            let change = ReplicationChange::SetStep {
-                id: standby.id,
-                base: standby.version,
-                step: ReplicationStep::Fencing(Initiator::Policy),
-            };
-            push(draft, change);
+            let change = start(draft, standby, Initiator::Policy);
+            draft.push(change);
             None
         }
         Err(Obstacle::Unsuitable { .. }) => Some(draft.now.at + OBSTACLE_CHECK_EVERY),
@@ -250,124 +239,149 @@ pub(super) fn start_if_due(
     }
 }
 
-/// `group` is `None` unless the replication has exactly the volumes of a group, from its home.
+/// `group` is `None` unless the failover has exactly the volumes of a group.
 pub(super) fn decide(
     draft: &Draft<'_>,
     group: Option<&VolumeGroup>,
-    replication: &Replication,
+    operation: &VolumeOperation,
+    initiator: Initiator,
 ) -> Decision {
-    use ReplicationStep::{Fencing, LastSync, Promoting};
+    if operation.step.installs() {
+        return while_installing(draft, group, operation);
+    }
 
-    let (Fencing(initiator) | LastSync(initiator) | Promoting(initiator)) = replication.step else {
-        unreachable!("the step belongs to a failover");
-    };
-    let source = node_name(draft.state, replication.source);
-    let target = node_name(draft.state, replication.target);
-    let is_target_up = is_up(draft, replication.target);
-    let has_failed_disk = group.is_some_and(|it| failed_disks::of_group(draft, it).is_some());
+    let source = node_name(draft.state, operation.source);
+    let target = node_name(draft.state, operation.target);
+    if !is_up(draft, operation.target) {
+        return Decision::Abort(format!("{target} is down"));
+    }
+    if operation.step == Step::LastSync && is_done(draft, operation) {
+        return wait_for_target(draft, operation).unwrap_or(Decision::install(true));
+    }
 
-    // After an election, the home has yet to say whether its disk works.
-    let awaits_home =
-        is_up(draft, replication.source) && !draft.reported.is_up_to_date(replication.source);
-    if awaits_home && replication.is_standby_taking_over() && !replication.step.installs() {
+    // After an election, the primary has yet to say whether its disk works.
+    let is_source_up = is_up(draft, operation.source);
+    if is_source_up && !draft.reported.is_up_to_date(operation.source) {
         return Decision::Wait {
             reason: format!("waiting until {source} reports"),
             until: Some(draft.now.at + OBSTACLE_CHECK_EVERY),
         };
     }
 
-    // The home has newer data. Only a promotion that goes well is not worth interrupting.
-    let has_recovered = is_up(draft, replication.source) && !has_failed_disk;
-    let is_promoting =
-        replication.step.installs() && is_target_up && failure_of(draft, replication).is_none();
-    if initiator == Initiator::Policy && has_recovered && !is_promoting {
-        return Decision::Abort(format!("{source} works again"));
+    let may_lose_writes = initiator != Initiator::Policy || has_failed_for_long(draft, group);
+    let is_shutting_down = is_source_up
+        && draft
+            .reported
+            .shutting_down_since(operation.source)
+            .is_some();
+    if !may_lose_writes && !is_shutting_down {
+        let change = if is_source_up {
+            "works again"
+        } else {
+            "has gone down"
+        };
+        return Decision::Abort(format!("{source} {change}"));
     }
 
-    if replication.step.installs() {
-        return while_promoting(draft, group, replication, initiator);
-    }
-    if !is_target_up {
-        return Decision::Abort(format!("{target} is down"));
-    }
-    if replication.step == LastSync(initiator) {
-        return failed_disks::while_syncing(draft, replication, initiator);
-    }
-
-    if initiator == Initiator::Rejoin
-        && let Some(decision) = check_rejoined_home(draft, replication)
-    {
-        return decision;
-    }
-    if let Some(decision) = wait_for_writers(draft, replication, initiator) {
-        return decision;
-    }
-
-    let can_sync =
-        has_failed_disk && initiator != Initiator::Rejoin && replication.is_standby_taking_over();
-    Decision::Continue(if can_sync {
-        LastSync(initiator)
+    let waiting = if operation.step == Step::LastSync {
+        wait_for_last_sync(draft, operation)
     } else {
-        Promoting(initiator)
+        while_stopping(draft, operation, initiator)
+    };
+    match waiting {
+        Some(decision) => decision,
+        None if may_lose_writes => {
+            wait_for_target(draft, operation).unwrap_or(Decision::install(false))
+        }
+        None => Decision::Abort(format!("{target} could not copy the last changes")),
+    }
+}
+
+/// Whether the policy allows a failover that loses writes.
+fn has_failed_for_long(draft: &Draft<'_>, group: Option<&VolumeGroup>) -> bool {
+    let due_at = group.and_then(|group| {
+        let (policy, _) = group.standby_policy(draft.state)?;
+        Some(failed_since(draft, group)? + policy.failover_after)
+    });
+    due_at.is_some_and(|it| it <= draft.now.at)
+}
+
+/// Returns `None` once the writers have stopped, and there can be no last sync.
+fn while_stopping(
+    draft: &Draft<'_>,
+    operation: &VolumeOperation,
+    initiator: Initiator,
+) -> Option<Decision> {
+    if initiator == Initiator::Rejoin {
+        return check_rejoined_home(draft, operation)
+            .or_else(|| wait_for_writers(draft, operation));
+    }
+
+    let can_sync = does_agent_answer(draft, operation.source);
+    wait_for_writers(draft, operation).or(can_sync.then_some(Decision::Continue(Step::LastSync)))
+}
+
+/// Returns `None` once the last sync has failed.
+fn wait_for_last_sync(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
+    let until = operation.since.at + LAST_SYNC_LIMIT;
+    let has_failed = failure(draft, operation).is_some_and(|it| it.is_final(LAST_SYNC_ATTEMPTS));
+    if has_failed || until <= draft.now.at || !does_agent_answer(draft, operation.source) {
+        return None;
+    }
+
+    Some(Decision::Wait {
+        reason: "copying the last changes".to_owned(),
+        until: Some(until),
     })
 }
 
-fn while_promoting(
-    draft: &Draft<'_>,
-    group: Option<&VolumeGroup>,
-    replication: &Replication,
-    initiator: Initiator,
-) -> Decision {
-    if let Some(installation) = draft.reported.replication_result(replication) {
-        return Decision::Complete(installation);
-    }
-
-    let target = node_name(draft.state, replication.target);
-    let is_target_up = is_up(draft, replication.target);
-    let is_automatic = initiator == Initiator::Policy;
-
-    let has_next_standby = is_automatic
-        && group.is_some_and(|group| {
-            let policy = group.standby_policy(draft.state);
-            policy.is_some_and(|(it, _)| {
-                choose_standby(draft, group, it).is_ok_and(|next| next.kept.is_none())
-            })
-        });
-
-    match failure_of(draft, replication) {
-        _ if !is_target_up && has_next_standby => Decision::Abort(format!("{target} is down")),
-        Some(failure) if failure.attempts >= PROMOTION_ATTEMPTS && has_next_standby => {
-            Decision::Abort(failure.text.clone())
-        }
-        _ if !is_target_up => Decision::Failing(format!("waiting for {target}, which is down")),
-        Some(failure)
-            if failure.is_target_unsuitable && replication.restore.is_none() && !is_automatic =>
-        {
-            Decision::Abort(failure.text.clone())
-        }
-        Some(failure) => {
-            Decision::Failing(format!("trying again after a failure: {}", failure.text))
-        }
-        None if replication.restore.is_some() => Decision::wait("restoring the snapshot"),
-        None => Decision::wait("putting the volumes in their places"),
-    }
+/// A node without a working engine is down, but its agent can still read the volumes.
+pub(crate) fn does_agent_answer(draft: &Draft<'_>, node: NodeId) -> bool {
+    draft.node(node).is_some_and(|it| {
+        let state = &it.status.state;
+        !state.is_down() || matches!(state, NodeState::Down(DownReason::EngineUnavailable { .. }))
+    })
 }
 
-fn failure_of<'a>(draft: &Draft<'a>, replication: &Replication) -> Option<&'a ReplicationFailure> {
-    draft
-        .reported
-        .replication_report(replication)?
-        .failure
-        .as_ref()
+fn while_installing(
+    draft: &Draft<'_>,
+    group: Option<&VolumeGroup>,
+    operation: &VolumeOperation,
+) -> Decision {
+    if is_done(draft, operation) {
+        return Decision::Complete;
+    }
+
+    let target = node_name(draft.state, operation.target);
+    let (trouble, is_lasting) = match failure(draft, operation) {
+        _ if !is_up(draft, operation.target) => (format!("{target} is down"), true),
+        Some(failure) => (failure.text.clone(), failure.is_final(INSTALL_ATTEMPTS)),
+        None => return Decision::wait("putting the volumes in their places"),
+    };
+
+    // An abort is of use only if the tasks can then run on the primary, or on another standby.
+    let has_alternative = group.is_some_and(|group| {
+        let policy = group
+            .standby_policy(draft.state)
+            .filter(|_| operation.is_automatic());
+        failed_since(draft, group).is_none()
+            || policy.is_some_and(|(it, _)| choose_standby(draft, group, it).is_ok())
+    });
+
+    if is_lasting && has_alternative {
+        Decision::Abort(trouble)
+    } else {
+        Decision::Failing(trouble)
+    }
 }
 
 /// Returns `None` once the home has reported that it has none of the data.
-fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<Decision> {
-    let home = node_name(draft.state, replication.source);
-    let state_at_home = |it| draft.volume_state(replication.source, it);
-    let found: Option<Vec<PathState>> = replication.volumes.iter().map(state_at_home).collect();
+fn check_rejoined_home(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
+    let home = node_name(draft.state, operation.source);
+    let state_at_home = |it| draft.volume_state(operation.source, it);
+    let found: Option<Vec<PathState>> = operation.volumes.iter().map(state_at_home).collect();
 
-    if is_up(draft, replication.source)
+    if is_up(draft, operation.source)
         && let Some(found) = found
     {
         return found
@@ -375,7 +389,7 @@ fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<D
             .then(|| Decision::Abort(format!("{home} still has data")));
     }
 
-    let until = replication.since.at + REJOIN_LIMIT;
+    let until = operation.since.at + REJOIN_LIMIT;
     if until <= draft.now.at {
         return Some(Decision::Abort(format!(
             "{home} has not reported its volumes"
@@ -387,33 +401,38 @@ fn check_rejoined_home(draft: &Draft<'_>, replication: &Replication) -> Option<D
     })
 }
 
-/// Returns `None` once nothing is left to wait for.
-fn wait_for_writers(
-    draft: &Draft<'_>,
-    replication: &Replication,
-    initiator: Initiator,
-) -> Option<Decision> {
+/// Returns `None` once no task is left to wait for.
+pub(super) fn wait_for_writers(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
     let state = draft.state;
-    let volumes = &replication.volumes;
-    let homes: BTreeSet<_> = volumes.iter().filter_map(|it| state.home(it)).collect();
+    let volumes = &operation.volumes;
+    let primaries = BTreeSet::from_iter(volumes.iter().filter_map(|it| state.home(it)));
 
-    for home in homes {
-        for task in volume_groups::tasks_using(state, home, volumes) {
-            let is_writer = volume_groups::tied_mounts(state, task, volumes)
-                .iter()
-                .any(|it| it.source.is_writable);
+    for primary in primaries {
+        let name = node_name(state, primary);
+        let down_since = draft.node(primary).map(|it| it.status.since.at);
 
-            let until = if is_up(draft, home) || is_at_most_one(draft, task) {
+        for task in volume_groups::tasks_using(state, primary, volumes) {
+            let mounts = volume_groups::tied_mounts(state, task, volumes);
+            let is_writer = mounts.iter().any(|it| it.source.is_writable);
+
+            let until = if is_up(draft, primary) || is_at_most_one(draft, task) {
                 at_most_one::end(draft, task)
-            } else if initiator == Initiator::Policy && is_writer {
-                // A home with a failed disk may go down after its failover has begun.
-                let Some(until) = lease_end(draft, task, home) else {
-                    let home = node_name(state, home);
-                    return Some(Decision::Abort(Obstacle::NoLease { home }.to_string()));
+            } else if !is_writer {
+                continue;
+            } else if operation.is_automatic() {
+                // A primary with a failed disk may go down after its failover has begun.
+                let Some(until) = lease_end(draft, task, primary) else {
+                    return Some(Decision::Abort(
+                        Obstacle::NoLease { home: name }.to_string(),
+                    ));
                 };
                 Some(until)
+            } else if down_since.is_some_and(|it| it > operation.started_at) {
+                return Some(Decision::Abort(format!(
+                    "{name} went down while its tasks ran"
+                )));
             } else {
-                // Nothing can stop this task. It only reads, or a user has accepted that.
+                // Nothing can stop this task, and the user has accepted that.
                 continue;
             };
 
@@ -423,10 +442,14 @@ fn wait_for_writers(
             }
         }
     }
+    None
+}
 
-    state.is_target_removing(replication).then(|| {
-        let target = node_name(state, replication.target);
-        Decision::wait(format!("waiting until {target} has removed its old copy"))
+/// Returns `None` once the target may install the volumes.
+pub(super) fn wait_for_target(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
+    draft.state.is_target_removing(operation).then(|| {
+        let target = node_name(draft.state, operation.target);
+        Decision::wait(format!("waiting until {target} has removed its old volume"))
     })
 }
 
@@ -447,21 +470,16 @@ fn is_at_most_one(draft: &Draft<'_>, task: &Task) -> bool {
     draft.spec(task).is_some_and(|it| it.at_most_one)
 }
 
-/// Returns why standbys of the group fail, such as for a disk that is not mounted, each
-/// with its node.
-pub(crate) fn standby_faults(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<(NodeId, String)> {
+/// Returns why standbys of the group fail, such as for a disk that is not mounted.
+pub(crate) fn standby_faults(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
     let mut faults = Vec::new();
-    for standby in group.standbys(draft.state) {
-        let report = draft.reported.replication_report(standby);
-
-        if let Some(failure) = report.and_then(|it| it.failure.as_ref())
-            && is_up(draft, standby.target)
-        {
-            let node = node_name(draft.state, standby.target);
-            faults.push((
-                standby.target,
-                format!("the standby on {node} fails: {}", failure.text),
-            ));
+    for standby in group
+        .standbys(draft.state)
+        .filter(|it| is_up(draft, it.node))
+    {
+        if let Some(failure) = standbys::failure(draft, standby) {
+            let node = node_name(draft.state, standby.node);
+            faults.push(format!("the standby on {node} fails: {}", failure.text));
         }
     }
     faults

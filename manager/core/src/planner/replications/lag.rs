@@ -4,13 +4,11 @@
 //! hour old, although it lacks only seconds. And a sync without changes leaves no trace on its
 //! disk. So the leader judges it while the home can write, and trusts that record afterwards.
 
-use super::push;
 use crate::planner::draft::Draft;
-use crate::state::replications::ReplicationChange;
+use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::Timestamp;
 use common::task::TaskState;
-use common::volume::replication::Replication;
 use std::time::Duration;
 
 /// A home that has connected to a new leader causes no plan of this stage by itself.
@@ -24,11 +22,11 @@ pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Times
 
     for standby in group.standbys(state) {
         let time_left = policy.loss_limit().saturating_sub(lag(draft, standby));
-        let point = draft.reported.replication_point(standby.id);
+        let synced = draft.reported.synced(standby.id);
 
         let is_behind = if !time_left.is_zero() {
             times.push(draft.now.at + time_left);
-            standby.is_behind && point.is_none_or(|it| it.is_from_disk)
+            standby.is_behind && synced.is_none_or(|it| it.is_from_disk)
         } else if draft.reported.is_up_to_date(group.home) {
             standby.is_behind || can_write(draft, group)
         } else {
@@ -38,23 +36,20 @@ pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Times
 
         if is_behind != standby.is_behind {
             let id = standby.id;
-            push(draft, ReplicationChange::SetBehind { id, is_behind });
+            draft.push(StandbyChange::SetBehind { id, is_behind }.into());
         }
     }
     times.into_iter().min()
 }
 
 /// Returns for how long the standby is known to have had no sync.
-fn lag(draft: &Draft<'_>, standby: &Replication) -> Duration {
+fn lag(draft: &Draft<'_>, standby: &Standby) -> Duration {
     let now = draft.now.at;
     let observed_for = now.since(draft.reported.leader_since);
 
-    match (
-        draft.reported.replication_point(standby.id),
-        draft.node(standby.target),
-    ) {
-        (Some(point), _) if point.is_from_disk => point.age_at(now).min(observed_for),
-        (Some(point), _) => point.age_at(now),
+    match (draft.reported.synced(standby.id), draft.node(standby.node)) {
+        (Some(synced), _) if synced.is_from_disk => synced.age_at(now).min(observed_for),
+        (Some(synced), _) => synced.age_at(now),
         (None, Some(node)) if node.status.state.is_down() => {
             now.since(node.status.since.at).max(observed_for)
         }

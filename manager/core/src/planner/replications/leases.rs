@@ -1,15 +1,14 @@
 //! Gives the writers of a volume a lease while a standby could take over by itself, and only then.
 //! [`crate::state::data_leases`] explains the records.
 
-use super::{is_up, push};
+use super::is_up;
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::data_leases::LeaseLengths;
-use crate::state::replications::ReplicationChange;
+use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups::VolumeGroup;
 use common::NodeId;
 use common::node::Role;
-use common::volume::replication::{Replication, ReplicationStep};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -53,7 +52,7 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, groups: &[VolumeGroup]) {
         let is_leaving = !is_up(draft, node) || draft.reported.shutting_down_since(node).is_some();
         let is_frozen = is_leaving && groups.iter().any(|it| it.home == node);
         if !is_frozen && let Some(change) = next_change(draft, node, lengths) {
-            push(draft, change);
+            draft.push(change.into());
         }
     }
 }
@@ -61,38 +60,26 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, groups: &[VolumeGroup]) {
 fn wanted_length(state: &State, group: &VolumeGroup) -> Option<Duration> {
     let (policy, _) = group.standby_policy(state)?;
 
-    // A standby still counts while it becomes the home, because that may be aborted.
-    let is_standby = |it: &Replication| {
-        it.standby.is_some()
-            && !it.is_behind
-            && group.is_copied_by(it)
-            && it.kept.is_none()
-            && it.step != ReplicationStep::Removing
-    };
     let can_fail_over = policy.is_automatic()
         && group.anchors.is_empty()
-        && group.replications(state).any(is_standby)
+        && group.standbys(state).any(|it| !it.is_behind)
         && has_enough_managers(state);
 
     can_fail_over.then(|| policy.lease_length())
 }
 
-fn next_change(
-    draft: &Draft<'_>,
-    node: NodeId,
-    lengths: LeaseLengths,
-) -> Option<ReplicationChange> {
+fn next_change(draft: &Draft<'_>, node: NodeId, lengths: LeaseLengths) -> Option<StandbyChange> {
     let is_member = draft.state.node(node).is_some();
     let current = draft
         .state
         .data_leases(node)
         .filter(|it| is_member && it.ordered == lengths);
     let Some(leases) = current else {
-        return Some(ReplicationChange::OrderLeases { node, lengths });
+        return Some(StandbyChange::OrderLeases { node, lengths });
     };
 
     let version = leases.version;
     let is_news =
         leases.confirmed != leases.ordered && draft.reported.lease_version(node) == Some(version);
-    is_news.then_some(ReplicationChange::ConfirmLeases { node, version })
+    is_news.then_some(StandbyChange::ConfirmLeases { node, version })
 }

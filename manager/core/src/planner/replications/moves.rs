@@ -1,19 +1,20 @@
 //! The steps of a move. Any failure aborts it, and the tasks start again where the data still is.
 
 use super::target::{self, Unsuitable};
-use super::{Decision, is_up};
+use super::{Decision, failover, failure, is_done, is_up, report};
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::state::lookup::{node_name, slot_name};
 use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::volume_operations::{Step, VolumeOperation};
 use common::formats::units::{display_bytes, display_duration};
-use common::volume::replication::{CopyProgress, Replication, ReplicationStep};
+use common::volume::replication::CopyProgress;
 use std::time::Duration;
 
 /// The target tries again after a failure, because an agent may only have restarted.
 const ATTEMPTS_MAX: u32 = 4;
-/// The tasks are stopped in the last step. So it must end if a disk hangs.
-const FINISHING_STALL_LIMIT: Duration = Duration::from_secs(600);
+/// The tasks are stopped in the last steps. So they must end if a disk hangs.
+const STALL_LIMIT: Duration = Duration::from_secs(600);
 /// The limit grows with the number of files. Progress counts bytes, but the last step also checks
 /// and links each file, which takes minutes for the previews of a photo library on an SD card.
 const STALL_LIMIT_PER_FILE: Duration = Duration::from_millis(10);
@@ -21,73 +22,59 @@ const STALL_LIMIT_PER_FILE: Duration = Duration::from_millis(10);
 const COUNTED_FILES_MAX: u64 = 2_000_000;
 /// The target copies the images while it copies the data, and gets at least this long for them.
 const IMAGES_LIMIT: Duration = Duration::from_secs(900);
-/// A standby that needs longer for a sync becomes a kept copy that does not expire.
-const STANDBY_LIMIT: Duration = Duration::from_secs(60);
-
 /// `group` is `None` if the volumes of the move no longer form a group.
 pub(super) fn decide(
     draft: &Draft<'_>,
     group: Option<&VolumeGroup>,
-    replication: &Replication,
+    operation: &VolumeOperation,
 ) -> Decision {
-    let source = node_name(draft.state, replication.source);
-    let target = node_name(draft.state, replication.target);
-
+    let source = node_name(draft.state, operation.source);
+    let target = node_name(draft.state, operation.target);
     let Some(group) = group else {
         return Decision::Abort("a service has changed which volumes it mounts".to_owned());
     };
-    if !is_up(draft, replication.target) {
+
+    if !is_up(draft, operation.target) {
         return Decision::Abort(format!("{target} is down"));
     }
-
-    // The target has all data now, so the source no longer matters.
-    if let Some(installation) = draft.reported.replication_result(replication) {
-        return match target::check_can_run(draft, group, replication.target) {
-            Err(cause) if !cause.is_temporary() => Decision::Abort(format!("{target} {cause}")),
-            Ok(()) | Err(_) => Decision::Complete(installation),
-        };
-    }
-
-    let report = draft.reported.replication_report(replication);
-    let failure = report.and_then(|it| it.failure.as_ref());
-
-    // In the last step, the target may have all data already. If not, it reports a failure.
-    let may_finish = replication.step == ReplicationStep::Finishing && failure.is_none();
-    if !is_up(draft, replication.source) && !may_finish {
-        return Decision::Abort(format!("{source} is down"));
-    }
-
-    if let Some(failure) = failure
-        && (failure.attempts >= ATTEMPTS_MAX || failure.is_target_unsuitable)
-    {
+    if let Some(failure) = failure(draft, operation).filter(|it| it.is_final(ATTEMPTS_MAX)) {
         return Decision::Abort(failure.text.clone());
     }
 
-    if replication.rescue.is_some() {
-        Decision::wait("keeping what the home has lost")
-    } else if replication.step == ReplicationStep::Copying {
-        while_copying(draft, group, replication)
-    } else if replication.step == ReplicationStep::Stopping {
-        while_stopping(draft, replication)
-    } else {
-        while_finishing(draft, replication)
+    let is_done = is_done(draft, operation);
+    match operation.step {
+        // The target has all data now, so the source no longer matters.
+        Step::Installing { .. } if is_done => Decision::Complete,
+        Step::Installing { .. } => while_stopped(draft, operation),
+        Step::LastSync if is_done => match target::check_can_run(draft, group, operation.target) {
+            Err(cause) if !cause.is_temporary() => Decision::Abort(format!("{target} {cause}")),
+            Ok(()) | Err(_) => {
+                failover::wait_for_target(draft, operation).unwrap_or(Decision::install(true))
+            }
+        },
+        Step::Preparing | Step::Stopping | Step::LastSync if !is_up(draft, operation.source) => {
+            Decision::Abort(format!("{source} is down"))
+        }
+        Step::Preparing => while_copying(draft, group, operation),
+        Step::Stopping => while_stopping(draft, operation),
+        Step::LastSync => while_stopped(draft, operation),
     }
 }
 
 /// The tasks stop only when nothing else is left to wait for, which keeps the downtime short.
-fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replication) -> Decision {
+fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, operation: &VolumeOperation) -> Decision {
     let state = draft.state;
-    let target = node_name(state, replication.target);
+    let target = node_name(state, operation.target);
 
-    let suitability = target::check_can_run(draft, group, replication.target);
+    let suitability = target::check_can_run(draft, group, operation.target);
     if let Err(cause) = &suitability
         && !cause.is_temporary()
     {
         return Decision::Abort(format!("{target} {cause}"));
     }
 
-    let report = draft.reported.replication_report(replication);
-    if !report.is_some_and(|it| it.has_caught_up) {
+    let report = report(draft, operation);
+    if !report.is_some_and(|it| it.is_done) {
         return Decision::wait(describe_copy(report.and_then(|it| it.progress)));
     }
 
@@ -103,22 +90,22 @@ fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replicati
         let reason = format!("{target} {cause}");
         return Decision::Wait { reason, until };
     }
-    if state.is_target_removing(replication) {
-        return Decision::wait(format!("waiting until {target} has removed its old copy"));
+    if let Some(decision) = failover::wait_for_target(draft, operation) {
+        return decision;
     }
 
     for service in target::services(draft, group) {
         let container = &service.spec.task.container;
         if draft
             .reported
-            .copyable_platform(state, container, replication.target)
+            .copyable_platform(state, container, operation.target)
             .is_none()
         {
             continue;
         }
 
         let name = &service.spec.name;
-        let until = replication.since.at + IMAGES_LIMIT;
+        let until = operation.since.at + IMAGES_LIMIT;
         if until <= draft.now.at {
             return Decision::Abort(format!("{target} could not copy the image of {name}"));
         }
@@ -128,15 +115,8 @@ fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replicati
         };
     }
 
-    let mut standbys = state
-        .replications()
-        .filter(|it| it.step == ReplicationStep::Standby && it.overlaps(&replication.volumes));
-    if let Some(decision) = standbys.find_map(|it| sync_standby(draft, replication, it)) {
-        return decision;
-    }
-
     // A job would lose its work, and a migration must not run twice.
-    let mut tasks = volume_groups::tasks_using(state, replication.source, &replication.volumes);
+    let mut tasks = volume_groups::tasks_using(state, operation.source, &operation.volumes);
     let job = tasks.find(|task| {
         draft
             .service(task.service)
@@ -144,62 +124,31 @@ fn while_copying(draft: &Draft<'_>, group: &VolumeGroup, replication: &Replicati
     });
     match job {
         Some(job) => Decision::wait(format!("waiting for the job {}", slot_name(state, job))),
-        None => Decision::Continue(ReplicationStep::Stopping),
+        None => Decision::Continue(Step::Stopping),
     }
 }
 
-/// A standby syncs once more after the move has its first point. A loss on the home between their
-/// two points would otherwise go unnoticed, and the standby would count as an ancestor.
-fn sync_standby(
-    draft: &Draft<'_>,
-    the_move: &Replication,
-    standby: &Replication,
-) -> Option<Decision> {
-    let report = draft.reported.replication_report(standby);
-    if standby.rescue.is_some() || report.is_some_and(|it| it.is_empty || it.loss.is_some()) {
-        return None;
-    }
-    if standby.version <= the_move.version {
-        return Some(Decision::Sync {
-            standby: standby.id,
-            base: standby.version,
-        });
-    }
-
-    let has_answered = report.is_some_and(|it| it.has_caught_up || it.failure.is_some());
-    let until = standby.since.at + STANDBY_LIMIT;
-    if has_answered || until <= draft.now.at || !is_up(draft, standby.target) {
-        return None;
-    }
-
-    Some(Decision::Wait {
-        reason: format!(
-            "syncing the standby on {}",
-            node_name(draft.state, standby.target)
-        ),
-        until: Some(until),
-    })
-}
-
-fn while_stopping(draft: &Draft<'_>, replication: &Replication) -> Decision {
+fn while_stopping(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision {
     let state = draft.state;
-    let tasks = volume_groups::tasks_using(state, replication.source, &replication.volumes);
+    let tasks = volume_groups::tasks_using(state, operation.source, &operation.volumes);
 
     // This plan may contain the end of a task, which saves one commit of downtime.
     let mut planned = tasks.filter_map(|it| draft.task(it.id));
     match planned.find(|it| !it.status.state.is_terminal()) {
         Some(task) => Decision::wait(format!("stopping {}", slot_name(state, task))),
-        None => Decision::Continue(ReplicationStep::Finishing),
+        None => Decision::Continue(Step::LastSync),
     }
 }
 
-fn while_finishing(draft: &Draft<'_>, replication: &Replication) -> Decision {
-    let file_count = draft.reported.replication_file_count(replication.id);
-    let limit =
-        FINISHING_STALL_LIMIT + STALL_LIMIT_PER_FILE * file_count.min(COUNTED_FILES_MAX) as u32;
+fn while_stopped(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision {
+    let file_count = draft
+        .reported
+        .last_report_on(operation.id)
+        .map_or(0, |it| it.file_count);
+    let limit = STALL_LIMIT + STALL_LIMIT_PER_FILE * file_count.min(COUNTED_FILES_MAX) as u32;
 
-    let reported_at = draft.reported.replication_progress_at(replication.id);
-    let until = reported_at.max(replication.since.at) + limit;
+    let reported_at = draft.reported.replication_progress_at(operation.id);
+    let until = reported_at.max(operation.since.at) + limit;
 
     if until <= draft.now.at {
         let limit = display_duration(Duration::from_secs(limit.as_secs()));

@@ -1,38 +1,53 @@
-//! The first step of a restore. After it, the target has a copy, as before a failover.
+//! A restore copies a snapshot or a backup while the tasks run, and then installs that copy.
 
-use super::{Decision, is_up};
+use super::{Decision, failover, failure, is_done, is_up};
 use crate::planner::draft::Draft;
 use crate::state::backups::{BackupChange, CheckResult, PartResult};
 use crate::state::change::Change;
 use crate::state::lookup::node_name;
-use common::volume::replication::{Initiator, Replication, ReplicationStep};
+use crate::state::volume_operations::{Step, VolumeOperation};
+use common::volume::replication::FailureKind;
 
-const ATTEMPTS_MAX: u32 = 2;
+/// The first attempts may meet a standby that has yet to notice that it is retired.
+const ATTEMPTS_MAX: u32 = 3;
 
-pub(super) fn while_downloading(draft: &Draft<'_>, replication: &Replication) -> Decision {
-    if !is_up(draft, replication.target) {
-        let target = node_name(draft.state, replication.target);
-        return Decision::Abort(format!("{target} is down"));
+pub(super) fn decide(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision {
+    let target = node_name(draft.state, operation.target);
+    let is_done = is_done(draft, operation);
+
+    if is_done && operation.step.installs() {
+        return Decision::Complete;
     }
-    if draft.reported.replication_result(replication).is_some() {
-        return Decision::Continue(ReplicationStep::Fencing(Initiator::User));
+    if !is_up(draft, operation.target) {
+        // On a restored cluster, the node may not have joined yet.
+        return if operation.step.installs() && operation.source == operation.target {
+            Decision::Failing(format!("waiting for {target}, which is down"))
+        } else {
+            Decision::Abort(format!("{target} is down"))
+        };
     }
 
-    let report = draft.reported.replication_report(replication);
-    match report.and_then(|it| it.failure.as_ref()) {
-        Some(failure) if failure.attempts >= ATTEMPTS_MAX || failure.is_target_unsuitable => {
+    match (operation.step, failure(draft, operation)) {
+        (Step::Preparing, _) if is_done => Decision::Continue(Step::Stopping),
+        (Step::Preparing, Some(failure)) if failure.is_final(ATTEMPTS_MAX) => {
             Decision::Abort(failure.text.clone())
         }
-        Some(_) | None => Decision::wait("downloading the snapshot"),
+        (Step::Preparing, _) => Decision::wait("copying the snapshot"),
+        (Step::Stopping | Step::LastSync, _) => failover::wait_for_writers(draft, operation)
+            .or_else(|| failover::wait_for_target(draft, operation))
+            .unwrap_or(Decision::install(false)),
+        (Step::Installing { .. }, Some(failure)) => {
+            Decision::Failing(format!("trying again after a failure: {}", failure.text))
+        }
+        (Step::Installing { .. }, None) => Decision::wait("restoring the snapshot"),
     }
 }
 
-/// A restore reads all data of its snapshot, so what it finds counts like the result of a check.
-pub(super) fn record_damage(draft: &mut Draft<'_>, replication: &Replication) {
-    let report = draft.reported.replication_report(replication);
-    if let Some(failure) = report.and_then(|it| it.failure.as_ref())
-        && failure.is_repository_damaged
-        && replication.restore.is_some()
+/// A restore reads all data of its backup, so what it finds counts like the result of a check.
+pub(super) fn record_damage(draft: &mut Draft<'_>, operation: &VolumeOperation) {
+    if let Some(failure) = failure(draft, operation)
+        && failure.kind == FailureKind::DamagedRepository
+        && operation.restore().is_some()
         && let Some(settings) = &draft.state.backups().settings
     {
         let check = CheckResult {

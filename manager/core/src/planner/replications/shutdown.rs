@@ -1,33 +1,36 @@
-//! A home that shuts down first hands its data with `failover: auto` over to a standby.
+//! A primary that shuts down fails over at once, if its data has `failover: auto`.
 //!
-//! That is an ordinary move, so it loses nothing. If it fails or the machine stops waiting, the
-//! data stays, and fails over like that of any node that is down.
+//! It still answers, so the last sync loses nothing. If that fails, or the machine stops waiting,
+//! the failover is aborted, and the data waits for `failover_after` like that of any other node.
 
 use super::{leases, standbys, target};
 use crate::planner::draft::Draft;
+use crate::state::standbys::Standby;
 use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::volume_operations::VolumeOperation;
 use common::NodeId;
-use common::volume::replication::Replication;
 
-/// Returns the standby to which the group must move now.
-pub(super) fn next_home<'a>(draft: &Draft<'a>, group: &'a VolumeGroup) -> Option<&'a Replication> {
+/// Returns the standby that must take over now.
+pub(super) fn next_primary<'a>(draft: &Draft<'a>, group: &'a VolumeGroup) -> Option<&'a Standby> {
     let state = draft.state;
     let since = draft.reported.shutting_down_since(group.home)?;
-
-    let can_move = state.is_up(group.home)
+    let (policy, _) = group.standby_policy(state)?;
+    let can_fail_over = policy.is_automatic()
+        && state.is_up(group.home)
         && !group.services.is_empty()
-        && group.changing_home(state).is_none()
-        && leases::confirmed(state, group).is_some();
-    if !can_move {
+        && !group.is_busy(state)
+        && leases::confirmed(state, group).is_some()
+        && super::failover::check_no_migration(state, group).is_ok();
+    if !can_fail_over {
         return None;
     }
 
-    // An aborted move makes a standby enter its step again, so each one is tried only once.
+    // An abort gives the standby a new order, so each one is tried only once.
     group
         .standbys(state)
-        .filter(|it| it.since.at < since && it.rescue.is_none() && standbys::is_in_sync(draft, it))
-        .filter(|it| draft.reported.shutting_down_since(it.target).is_none())
-        .find(|it| target::check_can_run(draft, group, it.target).is_ok())
+        .filter(|it| it.since.at < since && standbys::is_in_sync(draft, it))
+        .filter(|it| draft.reported.shutting_down_since(it.node).is_none())
+        .find(|it| target::check_can_run(draft, group, it.node).is_ok())
 }
 
 /// Whether the node has said that it shuts down, and need not wait any longer.
@@ -37,13 +40,16 @@ pub(crate) fn has_handed_over(draft: &Draft<'_>, node: NodeId) -> bool {
         return false;
     }
 
-    let is_moving = state.replications().any(|it| {
+    let needs_node = |it: &VolumeOperation| {
+        let is_leaving = it.source == node && it.restore().is_none();
         // If the node went now, the tasks of data on its way there would have stopped for nothing.
         let is_arriving = it.target == node && it.step.stops_tasks();
-        it.step.is_move() && (it.source == node || is_arriving)
-    });
-    let will_move = volume_groups::groups(state)
+        is_leaving || is_arriving
+    };
+    let groups = volume_groups::groups(state);
+    let will_fail_over = groups
         .iter()
-        .any(|it| it.home == node && next_home(draft, it).is_some());
-    !is_moving && !will_move
+        .any(|it| it.home == node && next_primary(draft, it).is_some());
+
+    !will_fail_over && !state.volume_operations().any(needs_node)
 }

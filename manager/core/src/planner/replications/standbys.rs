@@ -1,12 +1,11 @@
-//! Keeps the number of standbys that a policy asks for, while the home is up.
+//! Keeps the number of standbys that a policy asks for, while the primary is up.
 
-use super::{failover, push, removal, restore_points, target};
+use super::{failover, target};
 use crate::planner::draft::Draft;
-use crate::state::replications::ReplicationChange;
-use crate::state::volume_groups::{self, VolumeGroup};
+use crate::state::standbys::{Standby, StandbyChange};
+use crate::state::volume_groups::VolumeGroup;
 use common::Timestamp;
-use common::volume::kept::KeptReason;
-use common::volume::replication::{Replication, ReplicationStep};
+use common::volume::replication::{ReplicationFailure, ReplicationReport};
 use common::volume::standby::StandbyPolicy;
 use std::time::Duration;
 
@@ -14,41 +13,28 @@ use std::time::Duration;
 const REPLACED_AFTER: Duration = Duration::from_secs(600);
 
 /// Returns when to check again.
-pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
+pub(super) fn reconcile(
+    draft: &mut Draft<'_>,
+    groups: &[VolumeGroup],
+    group: &VolumeGroup,
+) -> Option<Timestamp> {
     let state = draft.state;
     if !group.exists(state) || failover::is_missing_at_home(draft, group) {
         return None;
     }
 
-    // A copy can have volumes of several groups. The group of its first volume decides.
-    let is_regrouped = |it: &&Replication| {
-        !group.is_copied_by(it)
-            && it
-                .volumes
-                .first()
-                .is_some_and(|first| group.volumes.contains(first))
-    };
-    for replication in group.replications(state).filter(is_regrouped) {
-        // A move that ends in this plan turns the standby into a kept copy itself.
-        let is_at_rest = replication
+    // A standby from before a change of the mounts protects the data until its successors do. It
+    // can have volumes of several groups, so the group of its first volume decides.
+    for standby in state.standbys().filter(|it| !group.is_copied_by(it)) {
+        let is_ours = standby
             .volumes
-            .iter()
-            .all(|it| state.check_not_moving(it).is_ok());
+            .first()
+            .is_some_and(|it| group.volumes.contains(it));
+        let mut affected = groups.iter().filter(|it| standby.overlaps(&it.volumes));
 
-        if is_at_rest
-            && replication.step == ReplicationStep::Standby
-            && volume_groups::groups(state)
-                .iter()
-                .filter(|it| replication.overlaps(&it.volumes))
-                .all(|it| is_taken_over(draft, it, replication))
-            && removal::has_had_last_sync(draft, replication)
-        {
-            keep_if_in_sync(draft, replication, KeptReason::Regrouped);
+        if is_ours && affected.all(|it| is_protected(draft, it)) {
+            retire(draft, standby);
         }
-    }
-
-    if restore_points::save(draft, group) {
-        return None;
     }
 
     match group.standby_policy(state) {
@@ -56,36 +42,35 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Ti
         None if group.services.is_empty() => None,
         Some(_) | None => {
             for standby in group.standbys(state) {
-                removal::remove_standby(draft, standby);
+                retire(draft, standby);
             }
             None
         }
     }
 }
 
-/// Whether a standby from before a change of the group may stop. It syncs until after a new one has
-/// begun, so that no loss on the home falls between the two.
-fn is_taken_over(draft: &Draft<'_>, group: &VolumeGroup, previous: &Replication) -> bool {
-    let wants_standbys = group
-        .standby_policy(draft.state)
-        .is_some_and(|(it, _)| it.copies > 0);
-    let point = draft.reported.replication_point(previous.id);
-
-    let has_overlapped =
-        |new: &Replication| point.is_none_or(|it| it.age_at(new.since.at).is_zero());
-    !wants_standbys
-        || group
-            .standbys(draft.state)
-            .any(|it| is_in_sync(draft, it) && has_overlapped(it))
+/// Whether the standby's last sync has succeeded.
+pub(super) fn is_in_sync(draft: &Draft<'_>, standby: &Standby) -> bool {
+    let has_synced =
+        |it: &ReplicationReport| it.is_done && it.content.is_some() && it.failure.is_none();
+    replaced_at(draft, standby).is_none() && report(draft, standby).is_some_and(has_synced)
 }
 
-/// Turns a standby into a kept copy of the current timeline, unless it may have more than its home.
-pub(super) fn keep_if_in_sync(draft: &mut Draft<'_>, standby: &Replication, reason: KeptReason) {
-    if standby.step == ReplicationStep::Standby && removal::lives_on(draft, standby) {
-        let id = standby.id;
-        let base = standby.version;
-        push(draft, ReplicationChange::Keep { id, base, reason });
-    }
+pub(crate) fn report<'a>(draft: &Draft<'a>, standby: &Standby) -> Option<&'a ReplicationReport> {
+    draft.reported.report_on(standby.id, standby.version)
+}
+
+pub(crate) fn failure<'a>(draft: &Draft<'a>, standby: &Standby) -> Option<&'a ReplicationFailure> {
+    report(draft, standby)?.failure.as_ref()
+}
+
+/// Whether the group has a standby of its own, or wants none.
+fn is_protected(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
+    let state = draft.state;
+    let wants_standbys = group
+        .standby_policy(state)
+        .is_some_and(|(it, _)| it.copies > 0);
+    !wants_standbys || group.standbys(state).any(|it| is_in_sync(draft, it))
 }
 
 fn keep_standbys(
@@ -96,15 +81,17 @@ fn keep_standbys(
     let state = draft.state;
     let wanted = policy.copies as usize;
 
-    // If there are too many, those at the end are removed.
-    let mut standbys: Vec<&Replication> = group.standbys(state).collect();
+    // If there are too many, those at the end are retired.
+    let mut standbys = Vec::from_iter(group.standbys(state));
     standbys.sort_by_key(|it| {
-        let is_usable = is_usable(draft, group, it);
-        let can_take_over = draft
-            .node(it.target)
-            .is_some_and(|node| target::check_allowed(draft, group, node).is_ok());
-
-        (!is_usable, !can_take_over, it.since.at, it.id)
+        let node = draft.node(it.node);
+        let can_take_over = node.is_some_and(|it| target::check_allowed(draft, group, it).is_ok());
+        (
+            !is_usable(draft, group, it),
+            !can_take_over,
+            it.since.at,
+            it.id,
+        )
     });
     let usable = standbys
         .iter()
@@ -112,25 +99,24 @@ fn keep_standbys(
         .count();
 
     let mut candidates = target::candidates(draft, group);
-    candidates.retain(|node| standbys.iter().all(|it| it.target != *node));
-    for target in candidates.into_iter().take(wanted.saturating_sub(usable)) {
-        let change = ReplicationChange::Create {
-            id: draft.new_replication_id(),
+    candidates.retain(|node| standbys.iter().all(|it| it.node != *node));
+    for node in candidates.into_iter().take(wanted.saturating_sub(usable)) {
+        let change = StandbyChange::Create {
+            id: draft.new_snapshot_id(),
             volumes: group.volumes.clone(),
-            source: group.home,
-            target,
-            standby: Some(policy),
+            node,
+            policy,
         };
-        push(draft, change);
+        draft.push(change.into());
     }
 
     let has_enough = usable >= wanted && standbys[..wanted].iter().all(|it| is_in_sync(draft, it));
     for (position, standby) in standbys.iter().enumerate() {
-        if has_enough && position >= wanted {
-            removal::remove_standby(draft, standby);
-        } else if standby.standby != Some(policy) {
+        if (has_enough && position >= wanted) || is_used_up(draft, standby) {
+            retire(draft, standby);
+        } else if standby.policy != policy {
             let id = standby.id;
-            push(draft, ReplicationChange::Configure { id, policy });
+            draft.push(StandbyChange::Configure { id, policy }.into());
         }
     }
 
@@ -138,41 +124,34 @@ fn keep_standbys(
     replaced_at.filter(|it| *it > draft.now.at).min()
 }
 
-/// Whether the standby counts towards the number in the policy.
-fn is_usable(draft: &Draft<'_>, group: &VolumeGroup, standby: &Replication) -> bool {
-    if group.is_second_on_its_node(draft.state, standby) {
-        return false;
-    }
+fn retire(draft: &mut Draft<'_>, standby: &Standby) {
+    draft.push(StandbyChange::Retire(standby.id).into());
+}
 
+/// Whether the standby counts towards the number in the policy.
+fn is_usable(draft: &Draft<'_>, group: &VolumeGroup, standby: &Standby) -> bool {
     if let Some(at) = replaced_at(draft, standby) {
         return at > draft.now.at;
     }
 
-    let report = draft.reported.replication_report(standby);
-    let failure = report.and_then(|it| it.failure.as_ref());
-    let is_allowed = draft
-        .node(standby.target)
-        .is_some_and(|it| target::may_keep_standby(draft, group, it));
-    is_allowed && !failure.is_some_and(|it| it.is_target_unsuitable)
+    let node = draft.node(standby.node);
+    let is_allowed = node.is_some_and(|it| target::may_keep_standby(draft, group, it));
+    is_allowed && !failure(draft, standby).is_some_and(ReplicationFailure::is_target_unsuitable)
+}
+
+/// Whether the node has begun to install the standby, in a time that a recovered state lacks.
+fn is_used_up(draft: &Draft<'_>, standby: &Standby) -> bool {
+    draft
+        .reported
+        .content_of(standby.id)
+        .is_some_and(|it| it.is_plain)
 }
 
 /// Returns `None` if the standby's node is up.
-fn replaced_at(draft: &Draft<'_>, standby: &Replication) -> Option<Timestamp> {
-    let status = &draft.node(standby.target)?.status;
+fn replaced_at(draft: &Draft<'_>, standby: &Standby) -> Option<Timestamp> {
+    let status = &draft.node(standby.node)?.status;
     status
         .state
         .is_down()
         .then(|| status.since.at + REPLACED_AFTER)
-}
-
-/// Whether it is a standby whose last sync has succeeded.
-pub(super) fn is_in_sync(draft: &Draft<'_>, standby: &Replication) -> bool {
-    let Some(report) = draft.reported.replication_report(standby) else {
-        return false;
-    };
-
-    let is_working =
-        standby.step == ReplicationStep::Standby && replaced_at(draft, standby).is_none();
-    let has_failed = report.failure.is_some() || report.loss.is_some();
-    is_working && report.has_caught_up && report.point.is_some() && !has_failed
 }

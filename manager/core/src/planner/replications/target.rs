@@ -182,10 +182,7 @@ pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> 
 
     nodes.sort_by_cached_key(|node| {
         let has_other_data = unknown_copy(draft, group, node.id).is_some();
-        let copies = state
-            .replications()
-            .filter(|it| it.target == node.id)
-            .count();
+        let copies = state.standbys().filter(|it| it.node == node.id).count();
         let free_bytes = draft
             .reported
             .node_load(node.id)
@@ -202,15 +199,17 @@ pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> 
     nodes.into_iter().map(|it| it.id).collect()
 }
 
-/// Returns a volume of which the node has a copy that no move or failover has left there.
+/// Returns a volume under whose name the node has other data, which it isn't about to archive.
 pub(crate) fn unknown_copy<'a>(
     draft: &Draft<'_>,
     group: &'a VolumeGroup,
     node: NodeId,
 ) -> Option<&'a VolumeName> {
-    group.volumes.iter().find(|it| {
-        draft.state.phase_on(it, node) == Some(VolumeHolderPhase::Kept)
-            && !draft.state.is_former_home(it, node)
+    let state = draft.state;
+    group.volumes.iter().find(|volume| {
+        let mut snapshots = state.snapshots_of(volume);
+        state.phase_on(volume, node) == Some(VolumeHolderPhase::Kept)
+            && !snapshots.any(|it| it.node == node && state.may_archive(it))
     })
 }
 

@@ -1,167 +1,177 @@
-//! What the targets of replications have reported.
+//! What the nodes have reported about their standbys, snapshots and markers.
 
 use super::ReportedState;
 use crate::state::State;
 use common::time::millis;
 use common::volume::VolumeName;
-use common::volume::replication::{Installation, PointTime, Replication, ReplicationReport};
-use common::{NodeId, ReplicationId, Stamp, Timestamp, WallTime};
-use std::collections::{BTreeMap, BTreeSet};
+use common::volume::lineage::Lineage;
+use common::volume::replication::{ReplicationReport, ReplicationReports, SyncTime};
+use common::volume::snapshot::SnapshotContent;
+use common::{NodeId, SnapshotId, Stamp, Timestamp, Version, WallTime};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A report may have been on its way for this long. A point must never seem newer than it is.
+/// A report may have been on its way for this long. A standby must never seem newer than it is.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
-/// The time of a point on the leader's clocks. It can be earlier than the start of cluster time,
-/// which stops while no manager runs.
+/// The time of a standby's last sync. It can be earlier than the start of cluster time, which stops
+/// while no manager runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Point {
+pub(crate) struct Synced {
     pub(crate) wall: WallTime,
-    /// The target has restarted since. So this is the time of the last change, and there may have
-    /// been later syncs without changes.
+    /// The node has restarted since. So this is the time of the last change, there may have been
+    /// later syncs without changes, and the age is only as good as the wall clocks.
     pub(crate) is_from_disk: bool,
     received_at: Timestamp,
     age_then: Duration,
 }
 
-impl Point {
-    /// Only after a restart of the target does this depend on the wall clocks.
-    fn received(point: PointTime, now: Stamp) -> Point {
-        let by_wall_clocks = Duration::from_millis(now.wall.0.abs_diff(point.wall.0));
-        let age = point
-            .age
-            .unwrap_or(by_wall_clocks)
-            .saturating_add(REPORT_DELAY);
+/// The last report on one order.
+#[derive(Debug, Clone)]
+pub(super) struct Received {
+    report: ReplicationReport,
+    synced: Option<Synced>,
+    /// When the copy has last advanced.
+    progress_at: Timestamp,
+}
 
-        Point {
-            wall: WallTime(now.wall.0.saturating_sub(millis(age))),
-            is_from_disk: point.age.is_none(),
+/// What a node has on its disks apart from its orders.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Inventory {
+    pub(crate) unlisted: BTreeMap<SnapshotId, SnapshotContent>,
+    pub(crate) lineages: BTreeMap<VolumeName, Lineage>,
+}
+
+impl Synced {
+    fn received(time: SyncTime, now: Stamp) -> Synced {
+        let (wall, age) = match time.age {
+            Some(age) => {
+                let age = age.saturating_add(REPORT_DELAY);
+                (WallTime(now.wall.0.saturating_sub(millis(age))), age)
+            }
+            // The leader's clock may be behind after a blackout, which must not change the time.
+            None => {
+                let age = Duration::from_millis(now.wall.0.saturating_sub(time.wall.0));
+                (time.wall, age)
+            }
+        };
+
+        Synced {
+            wall,
+            is_from_disk: time.age.is_none(),
             received_at: now.at,
             age_then: age,
         }
     }
 
-    /// Returns zero for a time before the point.
+    /// Returns zero for a time before the sync.
     pub(crate) fn age_at(self, time: Timestamp) -> Duration {
         (time + self.age_then).since(self.received_at)
     }
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Received {
-    report: ReplicationReport,
-    point: Option<Point>,
-    /// The time of the last point. It stays when an installation has used the copy up.
-    last_point: Option<WallTime>,
-    /// When the copy has last advanced.
-    progress_at: Timestamp,
-}
-
 impl ReportedState {
-    /// Stores the reports of a node. It may report only on replications whose target it is.
+    /// Stores the reports of a node. It may report only on its own orders.
     pub fn set_replications(
         &mut self,
         state: &State,
         node: NodeId,
-        reports: BTreeMap<ReplicationId, ReplicationReport>,
+        reports: ReplicationReports,
         now: Stamp,
     ) {
         self.replications
-            .retain(|id, _| state.replication(*id).is_some());
-
-        self.unlisted_copies
-            .retain(|(holder, _), _| *holder != node);
-
-        for (id, mut report) in reports {
-            if !report.unlisted_volumes.is_empty() {
-                if state.may_list_copy(node, id, &report.unlisted_volumes, now.at) {
-                    self.unlisted_copies
-                        .insert((node, id), report.unlisted_volumes);
-                }
-                continue;
+            .retain(|id, _| state.node_with_snapshot(*id).is_some());
+        for (id, report) in reports.of_orders {
+            if state.node_with_snapshot(id) == Some(node) {
+                self.set_replication(id, report, now);
             }
-
-            let Some(replication) = state.replication(id).filter(|it| it.target == node) else {
-                continue;
-            };
-            if let Some(result) = &mut report.result {
-                result
-                    .installed
-                    .retain(|it| replication.volumes.contains(it));
-                result
-                    .set_aside
-                    .retain(|it| replication.volumes.contains(it));
-            }
-            report
-                .loss
-                .take_if(|it| it.volumes.is_empty() || !it.volumes.is_subset(&replication.volumes));
-
-            let previous = self.replications.get(&id);
-            let progress_at = match previous {
-                Some(it) if it.report.progress == report.progress => it.progress_at,
-                Some(_) | None => now.at,
-            };
-
-            // The first report of a point has been on its way for the shortest time.
-            let wall_of = |report: &ReplicationReport| report.point.map(|it| it.wall);
-            let point = match previous {
-                Some(it) if wall_of(&it.report) == wall_of(&report) => it.point,
-                Some(_) | None => report.point.map(|it| Point::received(it, now)),
-            };
-
-            let received = Received {
-                report,
-                point,
-                last_point: point
-                    .map(|it| it.wall)
-                    .or(previous.and_then(|it| it.last_point)),
-                progress_at,
-            };
-            self.replications.insert(id, received);
         }
+
+        let inventory = Inventory {
+            unlisted: reports.unlisted,
+            lineages: reports.lineages,
+        };
+        self.inventories.insert(node, inventory);
     }
 
-    pub(crate) fn unlisted_copies(
-        &self,
-    ) -> &BTreeMap<(NodeId, ReplicationId), BTreeSet<VolumeName>> {
-        &self.unlisted_copies
+    pub(crate) fn set_replication(
+        &mut self,
+        id: SnapshotId,
+        report: ReplicationReport,
+        now: Stamp,
+    ) {
+        let previous = self.replications.get(&id);
+        let progress_at = match previous {
+            Some(it) if it.report.progress == report.progress => it.progress_at,
+            Some(_) | None => now.at,
+        };
+
+        // The first report of a sync has been on its way for the shortest time.
+        let wall_of = |report: &ReplicationReport| report.synced.map(|it| it.wall);
+        let synced = match previous {
+            Some(it) if wall_of(&it.report) == wall_of(&report) => it.synced,
+            Some(_) | None => report.synced.map(|it| Synced::received(it, now)),
+        };
+
+        let received = Received {
+            report,
+            synced,
+            progress_at,
+        };
+        self.replications.insert(id, received);
     }
 
-    /// Returns the report about the replication's current step.
-    pub(crate) fn replication_report(
-        &self,
-        replication: &Replication,
-    ) -> Option<&ReplicationReport> {
-        let report = &self.replications.get(&replication.id)?.report;
-        (report.version == replication.version).then_some(report)
+    pub(crate) fn inventories(&self) -> impl Iterator<Item = (NodeId, &Inventory)> {
+        self.inventories.iter().map(|(node, it)| (*node, it))
     }
 
-    /// Whether its node has reported on the replication to this leader, at whichever step.
-    pub(crate) fn has_replication_report(&self, id: ReplicationId) -> bool {
-        self.replications.contains_key(&id)
+    /// Returns the lineage of the volume's live data, as its primary has last reported it.
+    pub(crate) fn live_lineage(&self, state: &State, volume: &VolumeName) -> Option<&Lineage> {
+        self.inventories
+            .get(&state.home(volume)?)?
+            .lineages
+            .get(volume)
     }
 
-    pub(crate) fn replication_result(&self, replication: &Replication) -> Option<Installation> {
-        self.replication_report(replication)?.result.clone()
+    /// Returns the report on this version of an order.
+    pub(crate) fn report_on(&self, id: SnapshotId, version: Version) -> Option<&ReplicationReport> {
+        self.last_report_on(id).filter(|it| it.version == version)
     }
 
-    /// The copy has all that was written before this time.
-    pub(crate) fn replication_point(&self, id: ReplicationId) -> Option<Point> {
-        self.replications.get(&id)?.point
+    /// Returns what this leader has last heard about a snapshot, under whichever order.
+    pub(crate) fn last_report_on(&self, id: SnapshotId) -> Option<&ReplicationReport> {
+        self.replications.get(&id).map(|it| &it.report)
     }
 
-    pub(crate) fn last_replication_point(&self, id: ReplicationId) -> Option<WallTime> {
-        self.replications.get(&id)?.last_point
+    pub(crate) fn content_of(&self, id: SnapshotId) -> Option<&SnapshotContent> {
+        self.last_report_on(id)?.content.as_ref()
     }
 
-    pub(crate) fn replication_progress_at(&self, id: ReplicationId) -> Timestamp {
+    /// The standby has everything that was written before this time.
+    pub(crate) fn synced(&self, id: SnapshotId) -> Option<Synced> {
+        self.replications.get(&id)?.synced
+    }
+
+    pub(crate) fn replication_progress_at(&self, id: SnapshotId) -> Timestamp {
         let received = self.replications.get(&id);
         received.map_or(self.leader_since, |it| it.progress_at)
     }
 
-    /// The report may be about an earlier step.
-    pub(crate) fn replication_file_count(&self, id: ReplicationId) -> u64 {
-        let received = self.replications.get(&id);
-        received.map_or(0, |it| it.report.file_count)
+    /// Returns an epoch that no data has reached. After a recovery, the state may lack some.
+    pub(crate) fn next_epoch(&self, state: &State) -> u64 {
+        let contents = self
+            .replications
+            .values()
+            .filter_map(|it| it.report.content.as_ref());
+        let markers = self
+            .inventories
+            .values()
+            .flat_map(|it| it.lineages.values());
+        let epochs = contents
+            .map(SnapshotContent::epoch)
+            .chain(markers.map(|it| it.epoch));
+
+        let last = epochs.max().unwrap_or(0);
+        state.next_epoch().max(last.saturating_add(1))
     }
 }

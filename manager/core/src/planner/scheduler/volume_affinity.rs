@@ -172,7 +172,7 @@ fn check_not_moving(draft: &Draft<'_>, volume: &TaskVolume<'_>) -> Option<Refusa
         return None;
     }
 
-    let replication = draft.state.stopping_replication(&volume.name)?;
+    let replication = draft.state.stopping_operation(&volume.name)?;
     Some(Refusal::VolumeMoving {
         volume: volume.name.clone(),
         to: lookup::node_name(draft.state, replication.target),

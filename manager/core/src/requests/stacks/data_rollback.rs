@@ -8,9 +8,9 @@ use super::plan::StackPlan;
 use super::restore_points::left_out;
 use super::{deployment, services, stop_services};
 use crate::planner::draft::Draft;
-use crate::requests::backups;
 use crate::requests::replications::Proposal;
-use crate::requests::{Answer, conflict, kept_copies};
+use crate::requests::snapshots;
+use crate::requests::{Answer, conflict};
 use crate::state::change::Change;
 use crate::state::deployments::{
     DataRollback, Deployment, DeploymentChange, DeploymentStep, StopReason,
@@ -31,25 +31,25 @@ use std::collections::BTreeSet;
 pub fn roll_back_with_data(
     draft: &Draft<'_>,
     stack: &Name,
-    number: Option<u32>,
+    version: Option<u32>,
     ids: &mut IdGen,
 ) -> Answer<(StackPlan, Vec<String>)> {
     let state = draft.state;
     let mut changes = stop_services(state, stack)?;
     changes.extend(deployment::remove_earlier_jobs(state, stack)?);
 
-    let point = find_point(state, stack, number)?;
+    let point = find_point(state, stack, version)?;
     let mut risks = vec![format!(
         "{stack} stops, and goes back to version {} with its data. It then lacks all that was \
          written since",
         point.stack_version
     )];
 
-    let has_snapshots = point
+    let has_backups = point
         .parts
         .iter()
-        .any(|it| matches!(it.copy, PointCopy::Snapshot(_)));
-    if has_snapshots && state.backups().parts_to_retry().next().is_some() {
+        .any(|it| matches!(it.copy, PointCopy::Backup(_)));
+    if has_backups && state.backups().parts_to_retry().next().is_some() {
         risks.push(format!(
             "the last backup has failed: if the repository is away, {stack} stays stopped"
         ));
@@ -61,14 +61,8 @@ pub fn roll_back_with_data(
     }
     for volume in left_out(state, stack, &point.parts) {
         risks.push(format!(
-            "{} is not in the point, and stays as it is",
+            "{} has no snapshot from then, and stays as it is",
             volume.describe()
-        ));
-    }
-    if number.is_none() && state.usable_points(stack).len() > 1 {
-        risks.push(format!(
-            "this is the newest point. {}",
-            choices(state, stack)
         ));
     }
 
@@ -79,7 +73,7 @@ pub fn roll_back_with_data(
             .iter()
             .flat_map(|it| it.volumes.clone())
             .collect(),
-        requested_at: state.version(),
+        epoch: draft.reported.next_epoch(state),
     };
     let step = DeploymentStep::DataRollback(rollback);
     changes.push(deployment::start(state, stack, Vec::new(), step));
@@ -125,8 +119,8 @@ pub(crate) fn progress(state: &State, stack: &Name, rollback: &DataRollback) -> 
         let volume = state.volume(name);
         let failure = volume.and_then(|it| it.move_failure.as_deref());
         let is_replaced = volume.is_some_and(|it| {
-            let has_failed_over = it.home.is_some_and(|it| it.reason == HomeReason::Failover);
-            it.timeline_start > rollback.requested_at && !has_failed_over
+            let is_restored = it.home.is_some_and(|it| it.reason == HomeReason::Restore);
+            is_restored && it.epoch >= rollback.epoch
         });
 
         if failure.is_some() || !is_replaced {
@@ -199,24 +193,26 @@ fn roll_out(
 
 fn restores(draft: &Draft<'_>, point: &RestorePoint, ids: &mut IdGen) -> Answer<Vec<Proposal>> {
     let mut proposals = Vec::new();
-
     for part in &point.parts {
-        match &part.copy {
-            PointCopy::Kept(id) => proposals.push(kept_copies::put_to_use(draft, &id.to_string())?),
-            PointCopy::Snapshot(id) => {
-                for volume in one_of_each_group(draft.state, &part.volumes) {
-                    check_home_is_up(draft.state, volume)?;
-                    let given = VolumeRestore {
-                        volume: volume.to_string(),
-                        snapshot: Some(id.clone()),
-                        ..VolumeRestore::default()
-                    };
-                    proposals.push(backups::restore(draft, &given, ids)?);
-                }
-            }
-            PointCopy::AwaitsSnapshot { .. } | PointCopy::AwaitsStandby => {
+        let id = match &part.copy {
+            PointCopy::Snapshot(id) => id.to_string(),
+            PointCopy::Backup(id) => id.to_string(),
+            PointCopy::AwaitsBackup { .. } | PointCopy::AwaitsStandby => {
                 unreachable!("the point is saved")
             }
+        };
+
+        for volume in one_of_each_group(draft.state, &part.volumes) {
+            if matches!(part.copy, PointCopy::Backup(_)) {
+                check_home_is_up(draft.state, volume)?;
+            }
+
+            let given = VolumeRestore {
+                volume: volume.to_string(),
+                snapshot: Some(id.clone()),
+                ..VolumeRestore::default()
+            };
+            proposals.push(snapshots::restore(draft, &given, ids)?);
         }
     }
     Ok(proposals)
@@ -245,54 +241,43 @@ fn one_of_each_group<'a>(state: &State, volumes: &'a BTreeSet<VolumeName>) -> Ve
         .collect()
 }
 
-/// Returns the point with this number. The default is that of the last upgrade, and never an older
-/// one, which would lose more than the user expects.
-pub fn find_point<'a>(
+/// Returns the last point with the data of this version. Without a version, there must be only one
+/// to choose from, because skep cannot know which upgrade has ruined the data.
+fn find_point<'a>(
     state: &'a State,
     stack: &Name,
-    number: Option<u32>,
+    version: Option<u32>,
 ) -> Answer<&'a RestorePoint> {
-    let last = state.point_of_last_upgrade(stack);
-    let wanted = number.or(last.map(|it| it.number));
     let usable = state.usable_points(stack);
+    let mut matching = usable.clone();
+    matching.retain(|it| version.is_none_or(|version| it.stack_version == version));
 
-    match usable.iter().copied().find(|it| Some(it.number) == wanted) {
-        Some(point) if point.is_retry && number.is_none() => conflict(format!(
-            "an earlier attempt at the upgrade may have changed the data already, so choose: {}",
-            choices(state, stack)
+    match (&matching[..], version) {
+        ([point], None) | ([.., point], Some(_)) => Ok(point),
+        _ if usable.is_empty() => conflict(format!(
+            "{stack} has no snapshot from before an upgrade: skep saves one before each new image \
+             if the data has backups or a standby"
         )),
-        Some(point) => Ok(point),
-        None if usable.is_empty() => conflict(format!(
-            "{stack} has no restore point: skep saves one before each new image if the data has \
-             backups or a standby, and keeps it for a week"
+        (_, Some(version)) => conflict(format!(
+            "there is no snapshot of the data of version {version}. Choose one of these: {}",
+            choices(&usable)
         )),
-        None if number.is_some() => conflict(format!(
-            "{stack} has no such restore point. {}",
-            choices(state, stack)
-        )),
-        None => conflict(format!(
-            "the last upgrade of {stack} was undone already, or has no restore point. {}",
-            choices(state, stack)
+        (_, None) => conflict(format!(
+            "{stack} has snapshots from before several upgrades. Choose a version: {}",
+            choices(&usable)
         )),
     }
 }
 
-fn choices(state: &State, stack: &Name) -> String {
-    let describe = |point: &RestorePoint| {
-        let time = rfc3339(point.since.wall);
-        let remark = if point.is_retry {
-            " (after a failed upgrade)"
-        } else {
-            ""
-        };
+fn choices(points: &[&RestorePoint]) -> String {
+    let describe = |point: &&RestorePoint| {
         format!(
-            "`--point {}` is version {} at {time}{remark}",
-            point.number, point.stack_version
+            "`--to {}` (as of {})",
+            point.stack_version,
+            rfc3339(point.since.wall)
         )
     };
-
-    let all = Vec::from_iter(state.usable_points(stack).into_iter().map(describe));
-    joined(&all, ", ")
+    joined(&Vec::from_iter(points.iter().map(describe)), ", ")
 }
 
 fn find_version<'a>(state: &'a State, stack: &Name, number: u32) -> Answer<&'a StackVersion> {

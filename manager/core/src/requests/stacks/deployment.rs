@@ -89,7 +89,7 @@ pub fn deploy(
             && let Some((old, new)) = plan.renamed.first_key_value()
         {
             return conflict(format!(
-                "no restore point can be saved while {old} becomes {new} and a migration runs: \
+                "no snapshot can be taken while {old} becomes {new} and a migration runs: \
                  deploy the new name first, and then the new image"
             ));
         }
@@ -244,7 +244,7 @@ pub(super) fn check_not_busy(state: &State, stack: &Name) -> Answer<()> {
 
     let activity = match state.deployment(stack).map(|it| &it.step) {
         Some(DeploymentStep::Migration(_)) if state.point_being_saved(stack).is_some() => {
-            "saving a restore point"
+            "taking a snapshot"
         }
         Some(DeploymentStep::Migration(_)) => "running its migration",
         Some(DeploymentStep::DataRollback(_)) => return restoring(stack),

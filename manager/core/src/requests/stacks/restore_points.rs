@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// Lets the upgrade that waits for a point go on without it.
 pub fn skip_restore_point(state: &State, stack: &Name) -> Answer<Vec<Change>> {
     if state.point_being_saved(stack).is_none() {
-        return conflict(format!("{stack} does not wait for a restore point"));
+        return conflict(format!("{stack} is not waiting for a snapshot"));
     }
     Ok(vec![PointChange::Skip.of(stack)])
 }
@@ -36,7 +36,7 @@ pub(super) fn warning(state: &State, spec: &StackSpec, plan: &StackPlan) -> Opti
 
     (!unsaved.is_empty()).then(|| {
         format!(
-            "there is no restore point for {}, so a rollback cannot undo what the new image does \
+            "skep cannot take a snapshot of {}, so a rollback cannot undo what the new image does \
              to that data: `skep backup setup` or a standby gives you one",
             joined(&unsaved, ", ")
         )
@@ -67,7 +67,7 @@ pub(super) fn warning_for_unused_data(
 
     (!unsaved.is_empty()).then(|| {
         format!(
-            "no restore point is saved of {}, because no service of the stack has it at the \
+            "no snapshot is taken of {}, because no service of the stack has it at the \
              moment. If this is an upgrade, first deploy the version that has written that data",
             joined(&unsaved, ", ")
         )
@@ -85,7 +85,7 @@ pub(crate) fn warning_for_service(
         .as_ref()
         .filter(|_| has_other_image(&old.task, &new.task))?;
 
-    let text = "this saves no restore point of the stack's data: only `skep stack deploy` does";
+    let text = "this takes no snapshot of the stack's data: only `skep stack deploy` does";
     (!state.parts_of_new_point(stack).is_empty()).then(|| text.to_owned())
 }
 

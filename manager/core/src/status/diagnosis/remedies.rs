@@ -2,26 +2,24 @@
 
 use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
-use crate::planner::replications::failover;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::{homes, volume_groups};
 use crate::status::service::rollback_with_data;
-use crate::status::{ClusterView, data, kept_copies};
+use crate::status::{ClusterView, data};
 use common::container::{ImageShare, MountSource};
 use common::formats::text::quoted;
 use common::node::Node;
 use common::node::resources::{Resources, display_cpus};
 use common::service::constraint::Constraint;
 use common::service::{Mode, RestartCondition, Service};
-use common::status::volume::NodePresence;
+use common::status::volume::SnapshotStatus;
 use common::status::{Remedy, RemedyAction, ServiceStatus};
 use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
 use common::volume::VolumeName;
-use common::volume::replication::ReplicationStep;
 use common::{Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,7 +39,7 @@ pub(super) struct Remedies<'a> {
     pub(super) status: &'a ServiceStatus,
 }
 
-fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
+pub(in crate::status) fn remedy(purpose: impl Into<String>, command: String) -> Remedy {
     Remedy {
         purpose: purpose.into(),
         command,
@@ -60,22 +58,20 @@ pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName
 
 /// Returns the ways to the copies of the volume that may be the best one.
 ///
-/// A standby is usually the newest. Between a kept copy and a backup, the user has to choose. If
+/// A standby is usually the newest. Between a snapshot and a backup, the user has to choose. If
 /// the node of the standby is down, it may never return.
 fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
-    let backup = use_snapshot(view, volume).or_else(|| use_former_repository(view, volume));
+    let backup = use_backup(view, volume).or_else(|| use_former_repository(view, volume));
 
     if let Some(remedy) = use_standby(view, volume) {
         let is_down = matches!(remedy.action, Some(RemedyAction::ShowNode { .. }));
-        let is_usable = matches!(remedy.action, Some(RemedyAction::FailOver { .. }));
-        let is_older = is_usable && data::is_backup_newer_than_standby(view, volume);
         return std::iter::once(remedy)
-            .chain(backup.filter(|_| is_down || is_older))
+            .chain(backup.filter(|_| is_down))
             .collect();
     }
-    backup
+    use_snapshot(view, volume)
         .into_iter()
-        .chain(use_kept_copy(view, volume))
+        .chain(backup)
         .collect()
 }
 
@@ -83,70 +79,61 @@ fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     let state = view.state;
     let group = volume_groups::group_of(state, volume)?;
     let watch = || remedy("see how far its copy is", data::inspect_command(volume));
-    if data::is_busy(view, &group) {
+    if group.is_busy(state) {
         return Some(watch());
     }
 
-    let mut standbys = Vec::from_iter(state.replications_of(volume));
-    standbys.retain(|it| {
-        it.step == ReplicationStep::Standby && !failover::has_followed_deletion(state, it, volume)
-    });
+    let standbys = Vec::from_iter(state.standbys_of(volume));
 
     let usable = data::usable_standby(view, &group, volume);
-    if standbys.iter().any(|it| Some(it.target) == usable) {
+    if standbys.iter().any(|it| Some(it.node) == usable) {
         return data::fail_over(view, &group, volume);
     }
 
     // A standby that cannot take over now may still have newer data than all other copies.
     standbys.into_iter().find_map(|standby| {
-        if !state.is_up(standby.target) {
-            let node = state.node(standby.target)?.name.to_string();
+        if !state.is_up(standby.node) {
+            let node = state.node(standby.node)?.name.to_string();
             let purpose = format!("see the state of {node}, which has the standby");
             return Some(RemedyAction::ShowNode { node }.remedy(purpose));
         }
         view.reported
-            .replication_report(standby)
+            .report_on(standby.id, standby.version)
             .is_none()
             .then(watch)
     })
 }
 
-fn use_kept_copy(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
-    let has_copy = kept_copies(view)
-        .iter()
-        .any(|it| it.volumes.contains(volume) && it.presence != NodePresence::Removed);
+fn use_snapshot(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let mut snapshots = crate::status::snapshots(view).into_iter();
+    snapshots.find(|it| it.volumes.contains(volume) && it.status != SnapshotStatus::Missing)?;
 
-    let command = format!("skep volume kept ls {}", quoted(volume));
-    has_copy.then(|| remedy("choose a copy for `skep volume kept use`", command))
+    let command = format!("skep snapshot ls {}", quoted(volume));
+    Some(remedy(
+        "choose a snapshot for `skep snapshot restore`",
+        command,
+    ))
 }
 
-pub(in crate::status) fn use_snapshot(
-    view: ClusterView<'_>,
-    volume: &VolumeName,
-) -> Option<Remedy> {
+pub(in crate::status) fn use_backup(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     let state = view.state;
     let snapshot = state.best_snapshot(volume)?;
     let newest = state.backups().snapshots_of(volume).next()?;
 
-    let mut flags = String::new();
-    if snapshot != newest {
-        flags += &format!("--snapshot {:.8} ", snapshot.id);
-    }
+    let mut command = "skep snapshot restore ".to_owned();
     if !state.home(volume).is_some_and(|it| state.is_up(it)) {
-        flags += "--node NODE ";
+        command += "--node NODE ";
+    }
+    command += &quoted(volume);
+    if snapshot != newest {
+        command += &format!(" {:.8}", snapshot.id);
     }
 
     let mut purpose = format!("restore the backup of {}", rfc3339(snapshot.time));
-    if snapshot != newest && state.has_undone_writes(newest, volume) {
-        purpose += " (newer ones have changes that you have undone)";
-    }
     if state.backups().damage.is_some() {
-        purpose += " (if it is damaged, give `--snapshot` an older one from `skep backup ls`)";
+        purpose += " (if it is damaged, choose an older one from `skep snapshot ls`)";
     }
-    Some(remedy(
-        purpose,
-        format!("skep volume restore {flags}{}", quoted(volume)),
-    ))
+    Some(remedy(purpose, command))
 }
 
 fn use_former_repository(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
@@ -160,13 +147,15 @@ fn use_former_repository(view: ClusterView<'_>, volume: &VolumeName) -> Option<R
 }
 
 fn give_up(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
-    // Even a kept copy whose files are gone is in the way, because its disk may return.
+    // Tasks would start with these files instead of an empty volume.
     let recorded = view.state.volume(volume);
-    if let Some((_, kept)) =
-        recorded.and_then(|it| requests::volumes::copy_in_place(view.state, it))
-    {
-        let purpose = "give up the data, beginning with a kept copy whose files are missing";
-        return remedy(purpose, format!("skep volume kept rm {}", kept.id));
+    if let Some(node) = recorded.and_then(|it| requests::volumes::copy_in_place(view.state, it)) {
+        let node = view.state.holder_name(volume, node);
+        let command = format!("skep volume update --home {node} {}", quoted(volume));
+        return remedy(
+            format!("use the files that {node} has under that name"),
+            command,
+        );
     }
 
     let purpose = "give up the data, and start with an empty volume";

@@ -35,7 +35,7 @@ fn why_gives_only_advice_that_can_help() {
         (
             "STANDBY; backup setup; BACK_UP; down b; LOST",
             "remedies",
-            "volume restore",
+            "snapshot restore",
             "--forget",
         ),
         ("LOST", "refusals", "is its disk mounted?", "skep why"),
@@ -48,7 +48,7 @@ fn why_gives_only_advice_that_can_help() {
         (
             "backup setup; BACK_UP; LOST; advance 48h; BACK_UP",
             "remedies",
-            "restore --snapshot",
+            "restore data 0000",
             "--forget",
         ),
     ] {

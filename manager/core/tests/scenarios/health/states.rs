@@ -48,8 +48,7 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ),
     (
         "a standby has replaced a new card after a move",
-        "MOVED; standby data manual; plan; a synced; plan; b old-image; volumes b; plan; \
-         failover data; settle; a installed; plan; a installed; volumes a data; settle; b synced",
+        "MOVED; standby data manual; work; b old-image; volumes b; plan; failover data; work",
     ),
     (
         "the first copy gets no further",
@@ -163,8 +162,8 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "backup setup; BACK_UP; volumes a; advance 1m; BACK_UP; volumes a data; advance 1m; MOVED",
     ),
     (
-        "lost data has a kept copy and a backup",
-        "MOVED; backup setup; BACK_UP; volumes b; plan",
+        "lost data has a snapshot and a backup",
+        "MOVED; work; backup setup; BACK_UP; volumes b; plan",
     ),
     (
         "Docker has created the lost volume again",
@@ -230,8 +229,12 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ),
     ("another container writes to the data", "a docker-run data"),
     (
-        "the home was emptied",
-        "STANDBY; b refused; plan; b synced; plan",
+        "the primary has started from an old image",
+        "STANDBY; a saves-image; write data; work; a old-image; work",
+    ),
+    (
+        "the disk of a standby is full",
+        "STANDBY; work; write data; b full; plan",
     ),
 ];
 
@@ -243,7 +246,7 @@ const PARTS: &[(&str, &str)] = &[
     ),
     (
         "INSTALLED",
-        "plan; b installed; plan; b installed; volumes b data; up a; advance 5s; settle; a synced",
+        "plan; b installed; plan; volumes b data; up a; advance 5s; work",
     ),
     (
         "SITE",

@@ -6,21 +6,22 @@
 //! backup                   does all that is due, and prints it; all jobs of nodes succeed
 //! repository lacks-file    what later checks find: `sound`, `lacks-file` or `corrupt-file`
 //! backup check             a user checks the repository; `backup check --read-data` reads all
-//! restore data a           prints what the user has confirmed; `oldest` at the end takes that snapshot
+//! restore data a           restores the last backup, and prints what the user has confirmed
 //! stolen a                 removes the node, and prints what the user has confirmed
 //! restore-cluster          like `skep restore --from`, on the node a
+//! save-state               a later recovery uses this state
+//! recover                  like `skep recover`, on the node a
 //! remedies db              prints the commands that `skep why` suggests
 //! ```
 
 use super::World;
-use common::backup::{BackupId, BackupRepository, BackupSettings, BackupWork, SavedSnapshot};
+use common::backup::{BackupRepository, BackupSettings, BackupWork, SavedSnapshot};
 use common::command::VolumeRestore;
 use common::secret::Secret;
 use common::volume::PathState;
 use manager_core::features::backups::{Assignment, Step, next_step};
-use manager_core::planner::draft::Draft;
 use manager_core::requests::backups;
-use manager_core::requests::recovery::recover;
+use manager_core::requests::recovery::{Recovered, recover};
 use manager_core::requests::thefts;
 use manager_core::state::backups::{BackupChange, CheckResult, PartResult};
 use manager_core::state::change::Change;
@@ -57,10 +58,15 @@ impl World {
             ["repository", "corrupt-file"] => {
                 self.repository_fault = Some(RepositoryFault::CorruptFile);
             }
-            ["restore", volume, node] => self.restore_volume(volume, node, None),
-            ["restore", volume, node, "oldest"] => {
-                let oldest = self.state.backups().snapshots[0].id.clone();
-                self.restore_volume(volume, node, Some(oldest));
+            ["restore", volume, node] => self.restore(&VolumeRestore {
+                volume: (*volume).to_owned(),
+                node: Some((*node).to_owned()),
+                ..VolumeRestore::default()
+            }),
+            ["save-state"] => self.saved_state = Some(self.state.clone()),
+            ["recover"] => {
+                self.state = self.recover().state;
+                self.replace_leader();
             }
             ["stolen", node] => self.report_theft(node),
             ["restore-cluster"] => self.restore_cluster(),
@@ -164,22 +170,6 @@ impl World {
         }
     }
 
-    fn restore_volume(&mut self, volume: &str, node: &str, snapshot: Option<BackupId>) {
-        let given = VolumeRestore {
-            volume: volume.to_owned(),
-            snapshot,
-            node: Some(node.to_owned()),
-            ..VolumeRestore::default()
-        };
-
-        let mut unused = common::IdGen::from_seed(2);
-        let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut unused);
-        let proposal = backups::restore(&draft, &given, &mut self.ids);
-        let proposal = proposal.expect("it has a snapshot");
-        self.commit(proposal.changes);
-        self.show(&proposal.risks);
-    }
-
     fn show_remedies(&mut self, service: &str) {
         let service = self.state.service_named(service).expect("a service");
         let diagnosis = manager_core::status::diagnose(self.view(), service, None);
@@ -191,9 +181,14 @@ impl World {
         self.show(&remedies.map(|it| it.command).collect::<Vec<_>>());
     }
 
-    fn restore_cluster(&mut self) {
+    fn recover(&self) -> Recovered {
         let machine = common::node::Node::clone(self.node("a"));
-        let mut recovered = recover(&self.state, machine).expect("it is a node");
+        let state = self.saved_state.as_ref().unwrap_or(&self.state);
+        recover(state, machine).expect("it is a node")
+    }
+
+    fn restore_cluster(&mut self) {
+        let mut recovered = self.recover();
         let settings = backups::settings(&self.state).expect("backups are set up");
         let restoring = recovered.restore_volumes(&settings.repository, &mut self.ids);
         restoring.expect("the changes fit the state");

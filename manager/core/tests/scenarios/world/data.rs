@@ -34,9 +34,10 @@ impl World {
                 self.files.insert(self.node(node).id, paths);
             }
             ["deploy", node, services @ ..] => self.deploy_stack(node, services),
-            ["set-home", volume, node] => {
-                self.commit(volumes::set_home(&self.state, volume, node).expect("both exist"));
-            }
+            ["set-home", volume, node] => match volumes::set_home(&self.state, volume, node) {
+                Ok(changes) => self.commit(changes),
+                Err(refusal) => self.show(&[format!("refuses: {refusal}")]),
+            },
             ["remove-volume", volume, node] => self.remove_copy(volume, node),
             ["asks", command @ ..] => {
                 self.shows_risks = true;
@@ -74,14 +75,7 @@ impl World {
     }
 
     pub(super) fn show_risks(&mut self, changes: &[Change]) {
-        let mut risks = risks::of_changes(&self.state, changes);
-        if let Ok(after) = self.state.dry_run(changes.to_vec()) {
-            let services = after.active_services();
-            let renamed =
-                services.flat_map(|it| risks::of_renamed_folders(&self.state, &after, it));
-            risks.extend(renamed.map(|it| it.risk));
-        }
-
+        let risks = risks::of_changes(&self.state, changes);
         let mut lines: Vec<String> = risks.iter().map(|it| format!("asks: {it}")).collect();
         if lines.is_empty() {
             lines.push("asks nothing".to_owned());
@@ -157,7 +151,8 @@ impl World {
     pub(super) fn remove_volume(&mut self, removal: &VolumeRemoval) {
         match volumes::remove(&self.state, removal) {
             Ok(changes) => {
-                for risk in volumes::risks_of_removal(&self.state, removal, &changes) {
+                let view = self.view();
+                for risk in view.with_draft(|it| volumes::risks_of_removal(it, removal, &changes)) {
                     self.show(&[format!("asks: {risk}")]);
                 }
                 self.commit(changes);
@@ -182,7 +177,7 @@ impl World {
             for (node, holder) in &volume.holders {
                 let role = match volume.home_node() {
                     Some(home) if home == *node => "home",
-                    _ if self.state.is_unused_beside_home(volume, *node) => "kept",
+                    _ if self.state.is_unused_beside_home(volume, *node) => "unused",
                     _ => "copy",
                 };
                 let name = self.state.holder_name(&volume.name, *node);

@@ -97,13 +97,6 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
-            Change::Volume(
-                VolumeChange::UsedOutside { volume, .. } | VolumeChange::HomeForgotMove { volume },
-            ) => format!("keep {volume}"),
-            Change::Volume(VolumeChange::Searched { node, found, .. }) => {
-                let node = &self.state.node(*node).expect("a node").name;
-                format!("find {} volumes on {node}", found.len())
-            }
             Change::Volume(VolumeChange::LeftBehind { task, from }) => {
                 let from = &self.state.node(*from).expect("a node").name;
                 format!(
@@ -117,10 +110,9 @@ impl World {
                     self.state.node(*node).expect("a node").name
                 )
             }
-            Change::Volume(VolumeChange::Remove { volume, .. }) => {
-                format!("a copy of {volume} expires")
-            }
-            Change::Replication(_) => "a replication changes".to_owned(),
+            Change::Standby(_) => "a standby changes".to_owned(),
+            Change::Snapshot(_) => "a snapshot changes".to_owned(),
+            Change::VolumeOperation(_) => "an operation changes".to_owned(),
             Change::Backup(_) => "the backups change".to_owned(),
             Change::DropService { service } => {
                 let name = &before.service(*service).expect("a service").spec.name;

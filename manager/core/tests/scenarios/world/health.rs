@@ -58,9 +58,10 @@ impl World {
             ["health"] => self.show_health(),
             ["refusals", service] => self.show_refusals(service),
             ["accept-loss", volume] => {
-                self.commit(
-                    replications::accept_lost_writes(&self.state, volume).expect("it exists"),
-                );
+                let changes = self
+                    .view()
+                    .with_draft(|it| replications::accept_loss(it, volume));
+                self.commit(changes.expect("it exists"));
             }
             ["address", node] => self.add_held_address(node),
             ["domain", service] => {

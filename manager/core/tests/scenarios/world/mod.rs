@@ -27,6 +27,9 @@
 //!                          no-image, no-registry, no-copy, rebooted
 //! settle                   plans and agents alternate until nothing changes any more
 //! advance 5s
+//! clock +1h                only the wall clock jumps; also: -1h
+//! elect                    a new leader has no reports yet
+//! engine-dies a            the node is down, but its agent answers
 //! plan
 //! build web:1 PLATFORM…    prints the nodes that build the image
 //! status web               prints the status of the service and of each slot; also: `status web
@@ -37,6 +40,7 @@ mod backups;
 mod cluster;
 mod data;
 mod describe;
+mod disks;
 mod forecast;
 mod health;
 mod leader;
@@ -103,6 +107,9 @@ pub(crate) struct World {
     nodes: u64,
     /// The paths at which each node has content.
     files: BTreeMap<NodeId, BTreeSet<String>>,
+    disks: disks::Disks,
+    /// The state that a recovery uses, if that is not the current one.
+    saved_state: Option<State>,
     repository_fault: Option<backups::RepositoryFault>,
     shows_risks: bool,
     out: String,
@@ -167,6 +174,8 @@ impl World {
             log: Vec::new(),
             nodes: 0,
             files: BTreeMap::new(),
+            disks: disks::Disks::default(),
+            saved_state: None,
             repository_fault: None,
             shows_risks: false,
             out: String::new(),
@@ -178,6 +187,7 @@ impl World {
         if self.data_step(&words)
             || self.health_step(&words)
             || self.replication_step(&words)
+            || self.disk_step(&words)
             || self.backup_step(&words)
         {
             return;
@@ -219,6 +229,14 @@ impl World {
                 self.reported.grant_lease(self.node(name).id, self.now);
                 self.set_state(name, NodeState::Down(reason));
             }
+            ["engine-dies", name] => {
+                let detail = "it does not respond".to_owned();
+                self.reported.grant_lease(self.node(name).id, self.now);
+                self.set_state(
+                    name,
+                    NodeState::Down(DownReason::EngineUnavailable { detail }),
+                );
+            }
             ["up", name] => self.set_state(name, NodeState::Ready),
             ["drain", name] => self.set_availability(name, Availability::Drain),
             ["pause", name] => self.set_availability(name, Availability::Pause),
@@ -248,6 +266,15 @@ impl World {
             ["advance", duration] => {
                 self.advance(parse_duration(duration).expect("a duration"));
             }
+            ["clock", jump] => {
+                let (sign, duration) = jump.split_at(1);
+                let millis = common::time::millis(parse_duration(duration).expect("a duration"));
+                match sign {
+                    "+" => self.wall.0 += millis,
+                    _ => self.wall.0 -= millis,
+                }
+            }
+            ["elect"] => self.replace_leader(),
             ["login", registry] => self.log_in(registry),
             ["plan"] => self.plan(),
             ["status", name, goal @ ..] => self.status(name, goal),
@@ -292,6 +319,18 @@ impl World {
             lines.extend(plan.changes.iter().map(|it| self.describe(&before, it)));
         }
         panic!("planning does not end: {lines:?}");
+    }
+
+    fn replace_leader(&mut self) {
+        let mut reported = ReportedState::for_leader_since(self.now);
+        for node in self.state.nodes().filter(|it| self.state.is_up(it.id)) {
+            let volumes = self.reported.volumes_of(node.id).cloned();
+            reported.set_up_to_date(node.id, true);
+            reported.set_volumes(node.id, volumes.unwrap_or_default());
+        }
+
+        self.reported = reported;
+        self.planner.on_event(&self.state, Event::Resync);
     }
 
     fn replan_changes_nothing(&mut self) {

@@ -1,7 +1,7 @@
 //! Parts of scenarios in which the service `db` has the volume `data` on `a`, beside the node `b`.
 
-pub(crate) const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb installed\nplan
-    b installed\nvolumes b data\nsettle";
+pub(crate) const MOVED: &str = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb synced\nplan
+    b installed\nplan\nvolumes b data\nsettle";
 pub(crate) const WITH_STANDBY: &str = "standby data manual\nplan\nb synced\nplan";
 pub(crate) const WITH_FEW_MANAGERS: &str = "standby data auto\nplan\nb synced\nplan";
 pub(crate) const THREE_MANAGERS: &str =

@@ -72,8 +72,8 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     // One plan can both stop a task for a move, and give that move up.
     let volumes = homes::volumes_of_task(after, task);
     let is_leaving = volumes.iter().any(|it| {
-        before.stopping_replication(&it.name).is_some()
-            || after.stopping_replication(&it.name).is_some()
+        before.stopping_operation(&it.name).is_some()
+            || after.stopping_operation(&it.name).is_some()
             || after
                 .home(&it.name)
                 .is_some_and(|home| it.tie == homes::Tie::Home && home != node.id)

@@ -92,7 +92,7 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
             it.tie == homes::Tie::Home && after.home(&it.name) != old.placement.node();
 
         // The plan that stops the task for a move may also abort that move.
-        let is_moving = |state: &State| state.stopping_replication(&it.name).is_some();
+        let is_moving = |state: &State| state.stopping_operation(&it.name).is_some();
         is_elsewhere || is_moving(before) || is_moving(after)
     });
     may_stay && !is_data_leaving && is_outdated && runs && replacement(before, old).is_some()

@@ -1,100 +1,103 @@
-//! The disks of the nodes. `agent_core::replication` decides what happens on them, and the copier's
-//! census decides whether a volume has lost its content. The copier has tests of its own for files,
-//! so a copy takes one step here.
+//! The disks of the nodes. The real orders and the real markers decide what happens on them. The
+//! copier has tests of its own for files, so a copy takes one step here.
 
 use super::Life;
 use super::steps::DiskFault;
-use crate::agent;
-use agent_core::replication::{self, OnDisk, Step};
+use crate::{agent, engine};
+use agent_core::replication;
 use common::volume::home_report::DiskFailure;
+use common::volume::lineage::{Author, Fingerprint, Lineage, Marker};
 use common::volume::replication::{
-    Installation, Loss, PointTime, ReplicationFailure, ReplicationOrder, ReplicationReport, Rescue,
-    Rescued,
+    FailureKind, ReplicationFailure, ReplicationOrder, ReplicationReport, ReplicationReports,
+    ReplicationWork, RestoreSource, SyncTime,
 };
+use common::volume::snapshot::SnapshotContent;
 use common::volume::{VolumeKind, VolumeName};
-use common::{NodeId, ReplicationId, WallTime};
-use copier::{Census, FileTimes, Generation, Recount};
+use common::{NodeId, SnapshotId, WallTime};
 use manager_core::leader::{Input, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A new database is nearly as large as one with some rows, like Postgres.
-const FILES: u64 = 20;
-const EMPTY_FILE_BYTES: u64 = 10_000;
-
 /// The start of a failure's text. The name of a volume follows.
 pub(super) const OCCUPIED: &str = "the new node has other data at ";
 
-/// The content of a volume.
-#[derive(Debug, Clone)]
+/// The rows of each volume.
+pub(super) type Rows = BTreeMap<VolumeName, Vec<u32>>;
+
+/// The files in the place of a volume.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Data {
     pub(super) rows: Vec<u32>,
-    /// When its files were created on this disk.
-    pub(super) created_at: u64,
+    /// When a file last changed. A database also changes files without adding a row.
+    pub(super) changed_at: u64,
+    /// The database has a write-ahead log, which it deletes when it stops.
+    pub(super) has_log: bool,
+    pub(super) marker: Option<Marker>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Card {
-    /// Volumes and paths, also those that were set aside.
     pub(super) places: BTreeMap<VolumeName, Data>,
-    pub(super) copies: BTreeMap<ReplicationId, Copy>,
+    pub(super) snapshots: BTreeMap<SnapshotId, Stored>,
     pub(super) fault: Option<DiskFault>,
     /// In an image, the machine's milestone at that time.
     pub(super) milestone: Option<common::Timestamp>,
     /// The paths that the engine does not see while the disk is missing.
     pub(super) unmounted: BTreeSet<String>,
-    /// How often the node has sent to each copy.
-    generations: BTreeMap<ReplicationId, Generation>,
     /// What is only in the memory of the agent, and the run of the agent that it belongs to.
-    targets: BTreeMap<ReplicationId, Target>,
+    targets: BTreeMap<SnapshotId, Target>,
     agent_life: u64,
-    session: Option<SessionId>,
+    sent: Option<(SessionId, ReplicationReports)>,
 }
 
+/// The folder of a standby or a snapshot.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Copy {
-    pub(super) volumes: BTreeMap<VolumeName, Data>,
-    pub(super) point_at: Option<u64>,
-    generation: Generation,
-    pub(super) is_promoted: bool,
-    installation: Installation,
+pub(super) struct Stored {
+    /// The volumes that have been installed are gone from here.
+    pub(super) rows: Rows,
+    pub(super) content: SnapshotContent,
+    pub(super) has_begun_installing: bool,
+    /// The files that the last sync has seen.
+    fingerprints: Vec<Fingerprint>,
 }
 
 #[derive(Debug, Clone, Default)]
 struct Target {
+    order: Option<ReplicationOrder>,
     report: ReplicationReport,
     /// When it works on the order again.
     due_at: u64,
 }
 
-enum Failure {
-    Temporary,
-    Unsuitable,
-    Occupied(VolumeName),
-    Loss(Loss),
-}
+struct Failure(FailureKind, String);
 
-fn recount(data: Option<&Data>, before: Census) -> Recount {
-    let mut recount = Recount::after(before);
-    if let Some(data) = data {
-        for _ in 0..FILES {
-            recount.add_file(
-                EMPTY_FILE_BYTES + data.rows.len() as u64,
-                FileTimes::at(data.created_at as i64),
-            );
-        }
+impl Data {
+    fn fingerprint(&self) -> Fingerprint {
+        Fingerprint(self.changed_at)
     }
-    recount
 }
 
-fn census(data: Option<&Data>) -> Census {
-    recount(data, Census::default()).census()
-}
-
-impl Copy {
-    fn size_bytes(&self) -> u64 {
-        self.volumes.values().map(|it| census(Some(it)).bytes).sum()
+impl Card {
+    pub(super) fn add_row(&mut self, volume: &VolumeName, row: u32, now: u64) {
+        let data = self.places.entry(volume.clone()).or_default();
+        data.rows.push(row);
+        data.changed_at = now;
+        data.has_log = true;
     }
+
+    fn has_data(&self, volume: &VolumeName) -> bool {
+        self.places
+            .get(volume)
+            .is_some_and(|it| !it.rows.is_empty())
+    }
+
+    fn content(&self, id: SnapshotId) -> Option<SnapshotContent> {
+        self.snapshots.get(&id).map(|it| it.content.clone())
+    }
+}
+
+fn fail<T>(kind: FailureKind) -> Result<T, Failure> {
+    Err(Failure(kind, "the copy has failed".to_owned()))
 }
 
 impl Life {
@@ -117,7 +120,7 @@ impl Life {
             name.kind() != VolumeKind::Named || existing.contains_key(name.as_str())
         });
 
-        for name in card.places.keys() {
+        for (name, _) in card.places.iter().filter(|(_, it)| !it.rows.is_empty()) {
             if self
                 .world
                 .machine_mut(node)
@@ -174,321 +177,419 @@ impl Life {
         if std::mem::replace(&mut card.agent_life, agent_life) != agent_life {
             targets.clear();
         }
+        targets.retain(|id, _| orders.iter().any(|it| it.id == *id));
 
-        let mut has_news = std::mem::replace(&mut card.session, session) != session;
-        let mut reports = BTreeMap::new();
+        let mut of_orders = BTreeMap::new();
         for order in &orders {
             let target = targets.entry(order.id).or_default();
-            if target.report.version != order.version || target.due_at <= self.world.now {
+            if target.order.as_ref() != Some(order) || target.due_at <= self.world.now {
                 self.work(order, target);
-                has_news = true;
             }
-
-            if let Some(point) = &mut target.report.point {
-                point.age = Some(Duration::from_millis(self.world.now - point.wall.0));
-            }
-            reports.insert(order.id, target.report.clone());
+            of_orders.insert(order.id, target.report.clone());
         }
         self.card(node).targets = targets;
 
-        // The agent looks for these when it gets orders, which it does in each session.
-        for (id, copy) in &self.cards[&node].copies {
-            if !copy.volumes.is_empty() {
-                reports.entry(*id).or_insert_with(|| ReplicationReport {
-                    unlisted_volumes: copy.volumes.keys().cloned().collect(),
-                    ..ReplicationReport::default()
-                });
+        if let Some(session) = session {
+            self.report(node, session, of_orders);
+        }
+    }
+
+    fn report(
+        &mut self,
+        node: NodeId,
+        session: SessionId,
+        of_orders: BTreeMap<SnapshotId, ReplicationReport>,
+    ) {
+        let card = self.card(node);
+        let mut reports = ReplicationReports {
+            of_orders,
+            ..ReplicationReports::default()
+        };
+
+        if card.fault != Some(DiskFault::Missing) {
+            for (id, stored) in &card.snapshots {
+                if !reports.of_orders.contains_key(id) && !stored.has_begun_installing {
+                    reports.unlisted.insert(*id, stored.content.clone());
+                }
+            }
+            for (name, data) in &card.places {
+                reports
+                    .lineages
+                    .extend(data.marker.clone().map(|it| (name.clone(), it.lineage)));
             }
         }
 
-        if let Some(session) = session
-            && has_news
-        {
-            self.world
-                .send_to_leader(node, session, Input::Replications { session, reports });
+        let sent = Some((session, reports.clone()));
+        if std::mem::replace(&mut card.sent, sent) == card.sent {
+            return;
         }
+
+        for synced in reports
+            .of_orders
+            .values_mut()
+            .filter_map(|it| it.synced.as_mut())
+        {
+            synced.age = Some(Duration::from_millis(self.world.now - synced.wall.0));
+        }
+        self.world
+            .send_to_leader(node, session, Input::Replications { session, reports });
     }
 
     fn work(&mut self, order: &ReplicationOrder, target: &mut Target) {
+        target.order = Some(order.clone());
         let report = &mut target.report;
         replication::begin(report, order);
 
+        let outcome = self.do_work(order);
+        let ReplicationOrder { id, work, .. } = *order;
+        self.world
+            .trace_line(|| format!("{}: {id} {work:?}: {}", order.target, outcome.is_ok()));
+
+        let now = self.world.now;
         let card = self.card(order.target);
-        let mut has_data = order
-            .volumes
-            .iter()
-            .map(|it| card.places.contains_key(&it.name));
-        let on_disk = OnDisk {
-            is_promoted: card.copies.get(&order.id).is_some_and(|it| it.is_promoted),
-            needs_nothing: has_data.all(|it| replication::leaves_alone(order, it)),
+        report.content = card
+            .content(id)
+            .filter(|_| card.fault != Some(DiskFault::Missing));
+
+        let syncs = matches!(work, ReplicationWork::Sync | ReplicationWork::CatchUp);
+        let stored_time = report.content.as_ref().and_then(|it| it.time);
+        if outcome.is_ok() && (syncs || work == ReplicationWork::LastSync) {
+            report.synced = Some(SyncTime {
+                wall: WallTime(now),
+                age: None,
+            });
+        } else if report.synced.is_none() || report.content.is_none() {
+            report.synced = stored_time.map(|wall| SyncTime { wall, age: None });
+        }
+
+        let attempts = report.failure.take().map_or(0, |it| it.attempts) + 1;
+        target.due_at = match outcome {
+            Ok(()) => {
+                report.is_done = true;
+                if syncs {
+                    now + common::time::millis(order.every)
+                } else {
+                    u64::MAX
+                }
+            }
+            Err(Failure(kind, text)) => {
+                report.failure = Some(ReplicationFailure {
+                    kind,
+                    text,
+                    attempts,
+                });
+                now + 2_000
+            }
+        };
+    }
+
+    fn do_work(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
+        use ReplicationWork::{
+            Archive, CatchUp, Fetch, Install, Keep, LastSync, Pause, Remove, Sync,
         };
 
-        let steps = replication::steps(order, report, on_disk);
-        let outcome = steps
-            .iter()
-            .try_for_each(|it| self.take_step(order, *it, report));
-        self.world.trace_line(|| {
-            format!(
-                "{}: {} {steps:?}: {}",
-                order.target,
-                order.id,
-                outcome.is_ok()
-            )
-        });
-
-        let previous = report.failure.take();
-        target.due_at = u64::MAX;
-        match outcome {
-            Ok(()) if steps.contains(&Step::KeepInSync) => {
-                target.due_at = self.world.now + common::time::millis(order.every);
+        match (self.card(order.target).fault, order.work) {
+            (None, _)
+            | (Some(DiskFault::Full), Keep | Pause | Remove)
+            | (Some(DiskFault::ReadOnly), Keep | Pause) => {}
+            (Some(DiskFault::Full), _) => return fail(FailureKind::NoSpace),
+            (Some(DiskFault::ReadOnly | DiskFault::Missing), _) => {
+                return fail(FailureKind::Temporary);
             }
-            Ok(()) => {}
-            Err(Failure::Loss(loss)) => report.loss = Some(loss),
-            Err(failure) => {
-                let text = if let Failure::Occupied(name) = &failure {
-                    format!("{OCCUPIED}{name}")
-                } else {
-                    "the copy has failed".to_owned()
-                };
+        }
 
-                target.due_at = self.world.now + 2_000;
-                report.failure = Some(ReplicationFailure {
-                    text,
-                    attempts: previous.map_or(0, |it| it.attempts) + 1,
-                    is_target_unsuitable: !matches!(failure, Failure::Temporary),
-                    is_repository_damaged: false,
-                });
+        match order.work {
+            Sync | CatchUp | LastSync => self.sync(order),
+            Fetch => self.fetch(order),
+            Install => self.install(order),
+            Archive => self.archive(order),
+            Pause | Keep => Ok(()),
+            Remove => {
+                self.card(order.target).snapshots.remove(&order.id);
+                Ok(())
             }
         }
     }
 
-    fn take_step(
-        &mut self,
-        order: &ReplicationOrder,
-        step: Step<'_>,
-        report: &mut ReplicationReport,
-    ) -> Result<(), Failure> {
-        match (self.card(order.target).fault, step) {
-            (None, _)
-            | (Some(DiskFault::Full), Step::Inspect | Step::ReportInstalled | Step::Delete)
-            | (Some(DiskFault::ReadOnly), Step::Inspect | Step::ReportInstalled) => {}
-            (Some(DiskFault::Full), _) => return Err(Failure::Unsuitable),
-            (Some(DiskFault::ReadOnly | DiskFault::Missing), _) => return Err(Failure::Temporary),
+    fn sync(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
+        self.check_can_sync(order)?;
+        let previous = self.cards[&order.target].snapshots.get(&order.id).cloned();
+        if let Some(previous) = &previous {
+            self.check_descent(order, previous)?;
         }
 
-        match step {
-            Step::Inspect => {
-                let places = &self.card(order.target).places;
-                let mut asides = order.volumes.iter().map(|it| it.name.kept_as(order.id));
-                if order.is_set_aside && !asides.all(|it| places.contains_key(&it)) {
-                    return Err(Failure::Unsuitable);
-                }
-            }
-            Step::Rescue(rescue) => report.rescued = Some(self.rescue(order, rescue)),
-            Step::KeepInSync | Step::SyncStopped => {
-                self.sync(order)?;
-                report.has_caught_up = true;
-            }
-            Step::Download => self.download(order),
-            Step::Install => report.result = Some(self.install(order)?),
-            Step::ReportInstalled => report.result = Some(self.copy(order).installation.clone()),
-            Step::Confirm => report.result = Some(Installation::default()),
-            Step::Delete => {
-                let card = self.card(order.target);
-                for volume in order.volumes.iter().filter(|_| order.is_set_aside) {
-                    card.places.remove(&volume.name.kept_as(order.id));
-                }
-                report.result = Some(
-                    card.copies
-                        .remove(&order.id)
-                        .unwrap_or_default()
-                        .installation,
-                );
+        let source = self.card(order.source);
+        let mut next = Stored::default();
+        for volume in &order.volumes {
+            let data = source.places.entry(volume.name.clone()).or_default();
+            next.rows.insert(volume.name.clone(), data.rows.clone());
+            next.fingerprints.push(data.fingerprint());
+        }
+
+        let is_last = order.work == ReplicationWork::LastSync;
+        match previous.filter(|it| it.fingerprints == next.fingerprints && !is_last) {
+            Some(unchanged) => self.confirm_markers(order, &unchanged),
+            None => {
+                next.content = self.count_snapshot(order);
+                self.card(order.target).snapshots.insert(order.id, next);
             }
         }
 
-        let copy = self.copy(order);
-        let time = if order.is_set_aside {
-            Some(0)
-        } else {
-            copy.point_at
-        };
-        report.point = time.map(|at| PointTime {
-            wall: WallTime(at),
-            age: None,
-        });
-        report.is_empty = time.is_none() && !copy.is_promoted;
-        if copy.point_at.is_some() {
-            report.size_bytes = Some(copy.size_bytes());
+        let snapshots = &mut self.card(order.target).snapshots;
+        for id in &order.snapshots {
+            let latest = snapshots[&order.id].clone();
+            snapshots.entry(*id).or_insert(latest);
         }
         Ok(())
     }
 
-    fn copy(&mut self, order: &ReplicationOrder) -> &mut Copy {
-        self.card(order.target).copies.entry(order.id).or_default()
-    }
-
-    /// Unlike a real source, this one does not check that no container writes before the last
-    /// sync. So the rules show whether the managers alone would prevent that.
-    fn sync(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
-        let places = &self.cards[&order.target].places;
-        if let Some(blocked) = order
-            .volumes
-            .iter()
-            .find(|it| replication::is_blocked(it, places.contains_key(&it.name)))
+    /// A real source refuses a last sync while a container writes. This one does so only without an
+    /// engine, so that the rules show whether the managers alone would prevent that.
+    fn check_can_sync(&self, order: &ReplicationOrder) -> Result<(), Failure> {
+        let target = &self.cards[&order.target];
+        let mut volumes = order.volumes.iter();
+        if let Some(blocked) =
+            volumes.find(|it| replication::is_blocked(it, target.has_data(&it.name)))
         {
-            return Err(Failure::Occupied(blocked.name.clone()));
+            let text = format!("{OCCUPIED}{}", blocked.name);
+            return Err(Failure(FailureKind::UnsuitableTarget, text));
         }
 
         let source = self.world.machine(order.source);
-        let mut orders_of_source = source.agent.replications.iter();
-        let can_send = orders_of_source.any(|sent| {
-            sent.id == order.id && sent.volumes.iter().all(|it| source.engine.has_data_of(it))
+        let is_last = order.work == ReplicationWork::LastSync;
+        let can_send = source.agent.replications.iter().any(|sent| {
+            sent.id == order.id
+                && (sent.version == order.version || !is_last)
+                && sent.volumes.iter().all(|it| source.engine.has_data_of(it))
         });
-        let is_reachable =
-            self.is_working(order.source) && self.world.reaches(order.source, order.target);
-        if !can_send || !is_reachable {
-            return Err(Failure::Temporary);
+        let has_no_writer_left = is_last && !self.has_writer(order.source, order);
+        let is_reachable = self.is_working(order.source)
+            && self.has_disk(order.source)
+            && self.world.reaches(order.source, order.target);
+
+        let is_promoted = target.content(order.id).is_some_and(|it| it.is_plain);
+        if can_send
+            && is_reachable
+            && !is_promoted
+            && (source.engine.answers() || has_no_writer_left)
+        {
+            Ok(())
+        } else {
+            fail(FailureKind::Temporary)
         }
+    }
 
-        let mut volumes = self.cards[&order.source].places.clone();
-        volumes.retain(|name, _| order.volumes.iter().any(|it| it.name == *name));
-        let generation = *self
-            .card(order.source)
-            .generations
-            .entry(order.id)
-            .or_default();
+    fn check_descent(&self, order: &ReplicationOrder, standby: &Stored) -> Result<(), Failure> {
+        for (name, lineage) in &standby.content.lineages {
+            let data = self.cards[&order.source].places.get(name);
+            let live = data.and_then(|it| it.marker.as_ref()).map(|it| &it.lineage);
+            let counted = lineage.counted();
 
-        let now = self.world.now;
-        let copy = self.copy(order);
-        let has_gone_back = !generation.descends_from(copy.generation) && !copy.volumes.is_empty();
-        let is_lost = |name: &VolumeName| {
-            has_gone_back || recount(volumes.get(name), census(copy.volumes.get(name))).shows_loss()
-        };
-
-        let lost = order
-            .volumes
-            .iter()
-            .map(|it| it.name.clone())
-            .filter(is_lost);
-        let loss = Loss {
-            volumes: lost.collect(),
-            has_gone_back,
-        };
-        if !loss.volumes.is_empty() {
-            return Err(Failure::Loss(loss));
+            let has_something_to_lose =
+                !standby.rows[name].is_empty() && !counted.branches.is_empty();
+            if has_something_to_lose && !live.is_some_and(|it| counted.is_ancestor_of(it)) {
+                return fail(FailureKind::Diverged);
+            }
         }
-
-        let next = generation.next(copy.generation, now as u32);
-        copy.volumes = volumes;
-        copy.point_at = Some(now);
-        copy.generation = next;
-        self.card(order.source).generations.insert(order.id, next);
         Ok(())
     }
 
-    fn rescue(&mut self, order: &ReplicationOrder, rescue: &Rescue) -> Rescued {
-        // As on a real disk, a repeated rescue leaves a later point alone.
-        if !self.card(order.target).copies.contains_key(&rescue.kept_as) {
-            let copy = self.copy(order);
-            let lost = copy
-                .volumes
-                .extract_if(.., |name, _| rescue.loss.volumes.contains(name));
-            let new = Copy {
-                volumes: lost.collect(),
-                point_at: copy.point_at,
-                ..Copy::default()
-            };
-            if rescue.loss.volumes.len() == order.volumes.len() {
-                *copy = Copy::default();
+    fn confirm_markers(&mut self, order: &ReplicationOrder, standby: &Stored) {
+        let source = self.card(order.source);
+        for (name, lineage) in &standby.content.lineages {
+            let data = source.places.get_mut(name).expect("it was just synced");
+            let files = data.fingerprint();
+            if let Some(marker) = data.marker.as_mut().filter(|_| source.fault.is_none()) {
+                marker.confirm(lineage, files);
             }
-            self.card(order.target).copies.insert(rescue.kept_as, new);
-        }
-
-        let kept = &self.cards[&order.target].copies[&rescue.kept_as];
-        Rescued {
-            time: WallTime(kept.point_at.unwrap_or(0)),
-            size_bytes: kept.size_bytes(),
         }
     }
 
-    fn download(&mut self, order: &ReplicationOrder) {
-        let restore = &order
+    fn count_snapshot(&mut self, order: &ReplicationOrder) -> SnapshotContent {
+        let is_at_rest = !self.has_writer(order.source, order);
+        let mut content = SnapshotContent {
+            time: Some(WallTime(self.world.now)),
+            size_bytes: 1,
+            ..SnapshotContent::default()
+        };
+
+        for volume in &order.volumes {
+            let author = self.author(order.source, order);
+            let source = self.card(order.source);
+            let data = source
+                .places
+                .get_mut(&volume.name)
+                .expect("it was just synced");
+            let mut marker = data.marker.clone().unwrap_or_default();
+
+            let lineage = if source.fault == Some(DiskFault::ReadOnly) {
+                marker.lineage.with_uncounted_writes(author.branch)
+            } else {
+                marker.count_snapshot(author, is_at_rest.then(|| data.fingerprint()));
+                data.marker.insert(marker).lineage.clone()
+            };
+            content.lineages.insert(volume.name.clone(), lineage);
+        }
+        content
+    }
+
+    fn fetch(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
+        let card = &self.cards[&order.target];
+        let Some(restore) = order
             .restore
             .as_ref()
-            .expect("only a restore downloads")
-            .restore;
-        let (_, saved) = self
-            .snapshots
-            .iter()
-            .find(|(id, _)| *id == restore.snapshot)
-            .expect("no snapshot expires")
-            .clone();
+            .filter(|_| card.content(order.id).is_none())
+        else {
+            return Ok(());
+        };
 
-        let copy = self.copy(order);
-        if !copy.is_promoted {
-            copy.volumes = saved;
-            copy.is_promoted = true;
+        let (rows, lineages) = match &restore.source {
+            RestoreSource::Backup(id) => (self.backups[id].clone(), BTreeMap::new()),
+            RestoreSource::Snapshot(id) => match card.snapshots.get(id) {
+                Some(stored) => (stored.rows.clone(), stored.content.lineages.clone()),
+                None => return fail(FailureKind::UnsuitableTarget),
+            },
+        };
+
+        let mut copy = Stored::default();
+        copy.content.is_plain = true;
+        for name in order.volumes.iter().map(|it| &it.name) {
+            copy.rows
+                .insert(name.clone(), rows.get(name).cloned().unwrap_or_default());
+            copy.content.lineages.insert(
+                name.clone(),
+                lineages.get(name).cloned().unwrap_or_default(),
+            );
         }
+        self.card(order.target).snapshots.insert(order.id, copy);
+        Ok(())
     }
 
-    fn install(&mut self, order: &ReplicationOrder) -> Result<Installation, Failure> {
+    fn install(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
         let node = order.target;
-        let writers = self.world.machine(node).engine.writers();
-        let mut mounts = writers.iter().flat_map(|it| &it.mounts);
-        if mounts.any(|mount| {
-            order
-                .volumes
-                .iter()
-                .any(|it| it.name.as_str() == mount.source)
-        }) {
-            return Err(Failure::Temporary);
+        let card = &self.cards[&node];
+        let mut names = Vec::from_iter(order.volumes.iter().map(|it| &it.name));
+        names.retain(|it| !replication::leaves_alone(order, card.has_data(it)));
+        if names.is_empty() {
+            return Ok(());
         }
 
-        let created_at = self.world.now;
-        let Card { places, copies, .. } = self.card(node);
-        let copy = copies.entry(order.id).or_default();
-
-        let mut asides = order.volumes.iter().map(|it| it.name.kept_as(order.id));
-        let is_complete =
-            copy.point_at.take().is_some() || asides.all(|it| places.contains_key(&it));
-        if !is_complete && !copy.is_promoted {
-            return Err(Failure::Unsuitable);
+        self.fetch(order)?;
+        let Some(stored) = self.cards[&node].snapshots.get(&order.id) else {
+            return fail(FailureKind::UnsuitableTarget);
+        };
+        if stored.has_begun_installing {
+            return Ok(());
         }
-        copy.is_promoted = true;
-
-        let mut created = Vec::new();
-        for name in order.volumes.iter().map(|it| &it.name) {
-            if !copy.installation.installed.insert(name.clone()) {
-                continue;
-            }
-
-            if let Some(in_the_way) = places.remove(name) {
-                let aside = name.kept_as(order.id.of_set_aside());
-                let earlier = places.insert(aside.clone(), in_the_way);
-                assert!(earlier.is_none(), "{aside} is from an earlier installation");
-                copy.installation.set_aside.insert(name.clone());
-                created.push(aside);
-            }
-
-            if let Some(data) = copy
-                .volumes
-                .remove(name)
-                .or_else(|| places.remove(&name.kept_as(order.id)))
-            {
-                places.insert(name.clone(), Data { created_at, ..data });
-            }
-            created.push(name.clone());
+        if self.has_writer(node, order) || !self.world.machine(node).engine.answers() {
+            return fail(FailureKind::Temporary);
+        }
+        if !order.keeps_existing() {
+            self.take_files(order, order.id.of_displaced());
         }
 
-        let installation = copy.installation.clone();
-        for name in created {
+        for name in names {
+            let author = self.author(node, order);
+            let changed_at = self.world.now;
+            let card = self.card(node);
+            let stored = card
+                .snapshots
+                .get_mut(&order.id)
+                .expect("it was just found");
+            stored.has_begun_installing = true;
+            stored.content.is_plain = true;
+
+            let lineage = stored.content.lineages[name].clone();
+            let data = Data {
+                rows: stored.rows.remove(name).expect("it has all volumes"),
+                changed_at,
+                has_log: false,
+                marker: Some(Marker::of_installed(
+                    lineage,
+                    author,
+                    Fingerprint(changed_at),
+                )),
+            };
+            card.places.insert(name.clone(), data);
             self.world
                 .machine_mut(node)
                 .engine
                 .add_volume(name.as_str());
         }
         agent::images_changed(&mut self.world, node);
-        Ok(installation)
+        Ok(())
+    }
+
+    fn archive(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
+        let node = order.target;
+        if self.has_writer(node, order) || !self.world.machine(node).engine.answers() {
+            return fail(FailureKind::Temporary);
+        }
+
+        if self.cards[&node]
+            .content(order.id)
+            .is_none_or(|it| it.is_plain)
+        {
+            self.take_files(order, order.id);
+        }
+        self.take_files(order, order.id.of_displaced());
+
+        for volume in &order.volumes {
+            self.card(node).places.remove(&volume.name);
+            engine::remove_data(&mut self.world, node, volume.name.as_str());
+        }
+        Ok(())
+    }
+
+    /// Moves the volumes that a snapshot lacks from their places into it.
+    fn take_files(&mut self, order: &ReplicationOrder, id: SnapshotId) {
+        let branch = self.world.rng.next_u64() as u32;
+        let card = self.card(order.target);
+        let has_files = order.volumes.iter().any(|it| card.has_data(&it.name));
+        if !has_files && !card.snapshots.contains_key(&id) {
+            return;
+        }
+
+        let stored = card.snapshots.entry(id).or_default();
+        stored.content.is_plain = true;
+        stored.has_begun_installing = false;
+
+        for name in order.volumes.iter().map(|it| &it.name) {
+            if stored.rows.contains_key(name) {
+                continue;
+            }
+
+            let data = card.places.remove(name);
+            let state = |it: &Data| {
+                it.marker
+                    .clone()
+                    .unwrap_or_default()
+                    .state_of(it.fingerprint(), branch)
+            };
+            let lineage: Lineage = data.as_ref().map(state).unwrap_or_default();
+            stored.content.lineages.insert(name.clone(), lineage);
+            stored
+                .rows
+                .insert(name.clone(), data.unwrap_or_default().rows);
+        }
+    }
+
+    fn has_writer(&self, node: NodeId, order: &ReplicationOrder) -> bool {
+        let writers = self.world.machine(node).engine.writers();
+        let mut mounts = writers.iter().flat_map(|it| &it.mounts);
+        mounts.any(|mount| {
+            order
+                .volumes
+                .iter()
+                .any(|it| it.name.as_str() == mount.source)
+        })
+    }
+
+    fn author(&mut self, node: NodeId, order: &ReplicationOrder) -> Author {
+        Author {
+            run: self.world.machine(node).agent.life(),
+            epoch: order.epoch,
+            branch: self.world.rng.next_u64() as u32,
+        }
     }
 }

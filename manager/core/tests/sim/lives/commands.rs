@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(super) const PLAYED: &str = "stack deploy, stack cancel, stack rollback, stack stop, \
     stack start, stack rm, service rollback, service scale, service rm, restart, join, rejoin, \
     node update, node drain, node promote, node demote, node rm, volume create, volume mv, \
-    volume failover, volume restore, volume kept use, volume kept rm, volume update, volume rm, \
+    volume failover, snapshot restore, snapshot rm, volume update, volume rm, \
     stack continue, stack follow, backup run, restore, recover";
 
 /// Reasons, each with its commands.
@@ -23,7 +23,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
          history, service ls, service ps, service inspect, service history, service \
          logs, cron ls, outdated, ps, logs, node ls, node \
          inspect, node ps, context show, context ls, completion, image ls, image inspect, \
-         network ls, network inspect, volume ls, volume inspect, volume kept ls, volume export, \
+         network ls, network inspect, volume ls, volume inspect, snapshot ls, volume export, \
          config ls, config inspect, secret ls, secret inspect, domain ls, domain logs, domain \
          ca, address ls, backup ls, backup check, backup save, status, \
          alert ls, alert test, events, top, why, version",
@@ -120,9 +120,13 @@ pub(super) fn parse(state: &State, words: &[&str]) -> Option<Command> {
             stacks: vec![text(stack)],
         },
         ["stack", "continue", stack] => Command::SkipRestorePoint { stack: name(stack) },
+        ["stack", "rollback", "--with-data", "--to", to, stack] => Command::RollBackStackWithData {
+            stack: name(stack),
+            to: to.parse().ok(),
+        },
         ["stack", "rollback", "--with-data", stack] => Command::RollBackStackWithData {
             stack: name(stack),
-            point: None,
+            to: None,
         },
         ["stack", "rollback", stack] => Command::RollBackStack {
             stack: name(stack),
@@ -156,13 +160,10 @@ pub(super) fn parse(state: &State, words: &[&str]) -> Option<Command> {
         ["volume", "update", "--accept-loss", volume] => Command::AcceptLostWrites {
             volume: text(volume),
         },
-        ["volume", "kept", "use", id] => Command::UseKeptCopy { id: text(id) },
-        ["volume", "kept", "rm", id] => Command::RemoveKeptCopy { id: text(id) },
-        ["volume", "restore", volume] => restore(volume, None, None),
-        ["volume", "restore", "--node", node, volume] => restore(volume, Some(node), None),
-        ["volume", "restore", "--snapshot", snapshot, volume] => {
-            restore(volume, None, Some(snapshot))
-        }
+        ["snapshot", "rm", id] => Command::RemoveSnapshot { id: text(id) },
+        ["snapshot", "restore", volume] => restore(volume, None, None),
+        ["snapshot", "restore", "--node", node, volume] => restore(volume, Some(node), None),
+        ["snapshot", "restore", volume, snapshot] => restore(volume, None, Some(snapshot)),
         ["volume", "rm", "--node", node, volume] => remove(volume, vec![text(node)], false),
         ["volume", "rm", .., volume] => remove(volume, Vec::new(), words.contains(&"--forget")),
         _ => return None,
@@ -191,7 +192,7 @@ fn set_availability(node: &str, availability: Availability) -> Command {
 fn restore(volume: &str, node: Option<&str>, snapshot: Option<&str>) -> Command {
     let restore = VolumeRestore {
         volume: volume.to_owned(),
-        snapshot: snapshot.map(|it| it.parse().expect("it is the ID of a snapshot")),
+        snapshot: snapshot.map(str::to_owned),
         node: node.map(str::to_owned),
         ..VolumeRestore::default()
     };

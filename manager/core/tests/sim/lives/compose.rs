@@ -62,8 +62,13 @@ impl Life {
             has_failing_engine: false,
         });
 
-        // skep does not stop it when the data gets another home.
-        self.ledger.may_run_on_two_nodes = true;
+        // What Compose finds there is the owner's choice.
+        let rows = common::volume::VolumeName::new(self.file.rows);
+        self.ledger.note(
+            &rows,
+            super::ledger::Statement::GoesBackTo(self.last_row(node, &rows)),
+        );
+        self.ledger.split_groups();
         self.run_for(2);
     }
 

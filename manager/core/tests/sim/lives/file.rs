@@ -16,6 +16,14 @@ const ANONYMOUS_OF_DB: &str = "shop_db-anonymous-data";
 const ANONYMOUS_OF_POSTGRES: &str = "shop_postgres-anonymous-data";
 const UPLOADS: &str = "uploads";
 const PAGES: &str = "pages";
+pub(super) const VOLUMES: [&str; 6] = [
+    "rows",
+    "/srv/rows",
+    ANONYMOUS_OF_DB,
+    ANONYMOUS_OF_POSTGRES,
+    UPLOADS,
+    PAGES,
+];
 
 /// The Compose file of the stack `shop`, which has a database and a web server.
 #[derive(Debug, Clone)]
@@ -204,6 +212,11 @@ impl File {
             node: None,
         }
     }
+}
+
+/// Whether some version of the file mounts the volume.
+pub(super) fn has_volume(name: &str) -> bool {
+    VOLUMES.contains(&name)
 }
 
 fn mount(source: &str, target: &str) -> Mount {

@@ -77,11 +77,6 @@ impl Life {
     fn with_services(seed: u64) -> Life {
         let mut life = Life::play(seed, &steps::generate(seed)[..STEPS]);
 
-        // The further services share volumes, or have one on each node.
-        life.ledger.may_share = true;
-        life.ledger.may_run_on_two_nodes = true;
-        life.ledger.may_go_back = true;
-
         // The images are local builds, which some nodes lack.
         let world = &mut life.world;
         world.registry.images.clear();

@@ -24,7 +24,7 @@ const REMEDY_SECONDS_MAX: u64 = 120;
 const LOSSES: [(&str, &str); 3] = [
     ("skep volume failover", "lacks the last changes"),
     ("skep volume rm --forget", "give up the data"),
-    ("skep volume restore", "the backup of"),
+    ("skep snapshot restore", "restore th"),
 ];
 
 /// Whether a node is connected, a service runs, or a volume is on all the cards that should have it.
@@ -135,13 +135,7 @@ impl Life {
 
             self.run(&remedy.command["skep ".len()..]);
             for _ in 0..REMEDY_SECONDS_MAX {
-                if self
-                    .world
-                    .log
-                    .state()
-                    .replications()
-                    .any(|it| it.step.changes_home())
-                {
+                if self.world.log.state().volume_operations().next().is_some() {
                     self.run_for(1);
                 }
             }
@@ -218,18 +212,18 @@ impl Life {
         }
 
         // Docker Compose on the target rightly holds up the installation of a copy.
-        let mut replications = state.replications_of(group.name());
+        let operation = group.operation(state);
         let has_compose = |node| {
             let writers = self.world.machine(node).engine.writers();
             writers.iter().any(|it| it.task.is_none())
         };
-        if replications.any(|it| it.step.installs() && has_compose(it.target)) {
+        if operation.is_some_and(|it| it.step.installs() && has_compose(it.target)) {
             return None;
         }
 
         let complete = group.standbys(state).filter(|standby| {
-            let copy = self.cards[&standby.target].copies.get(&standby.id);
-            self.is_connected(standby.target) && copy.is_some_and(|it| it.point_at.is_some())
+            let copy = self.cards[&standby.node].snapshots.get(&standby.id);
+            self.is_connected(standby.node) && copy.is_some()
         });
         let wanted = group.standby_policy(state).map_or(0, |(it, _)| it.copies);
         Some(complete.count() >= wanted as usize)
@@ -253,7 +247,10 @@ impl Life {
             .leader
             .as_ref()
             .is_some_and(|it| self.world.reaches(node, it.node));
-        reaches_leader && machine.frozen.is_none() && machine.agent.session().is_some()
+        reaches_leader
+            && machine.frozen.is_none()
+            && machine.engine.answers()
+            && machine.agent.session().is_some()
     }
 }
 

@@ -1,128 +1,186 @@
-//! The rules of a life. They look at running containers, at the disks, and at what skep lists.
+//! The rules for data. They look at what an owner would: the databases, the disks, and what skep
+//! has said.
+//!
+//! 1. Whenever a task starts, its data is a state that the group really had, and no older than skep
+//!    has stated.
+//! 2. Every acknowledged row is in the live data or in a snapshot that skep lists.
+//! 3. A volume has one writer.
+//!
+//! Nothing turns a rule off. An accident, or a loss that skep has stated, excuses only the rows or
+//! the tasks that it covers.
 
 use super::Life;
-use super::cards::Data;
 use crate::checks::Rule;
-use common::NodeId;
-use common::status::problem::ProblemKind;
-use common::volume::replication::ReplicationStep;
-use common::volume::{VolumeHolderPhase, VolumeName};
-use manager_core::state::State;
+use common::volume::writers::RunningWriter;
+use common::volume::{LostWrites, VolumeName};
+use common::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A state of a volume, identified by its last row. `None` is an empty volume.
+pub(super) type LastRow = Option<u32>;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// The rows that a database has confirmed, and that must still exist.
-    confirmed: BTreeSet<u32>,
-    row_count: u32,
-    last_rows: BTreeMap<VolumeName, u32>,
-    /// An accident, a question or `failover: auto` explains why tasks have older data.
-    pub(super) may_go_back: bool,
-    /// The owner has given the data another home, while the task on the former one may still run.
-    pub(super) may_run_on_two_nodes: bool,
-    /// The owner has agreed to a question about a second writer.
+    /// For each row, the rows that its transaction wrote to other volumes.
+    transactions: Vec<Vec<(VolumeName, u32)>>,
+    /// The owner has split the volumes of a group since the transactions before this row.
+    first_whole_transaction: u32,
+    /// The rows that a database has acknowledged, and that must still exist.
+    pub(super) confirmed: BTreeSet<u32>,
+    volumes: BTreeMap<VolumeName, History>,
+    /// The containers that have been seen to run.
+    running: BTreeSet<(NodeId, String)>,
+    /// The tasks on unreachable nodes whose data the owner has replaced anyway.
+    abandoned: BTreeSet<TaskId>,
+    /// The owner has agreed to a question about a second writer on the same node.
     pub(super) may_share: bool,
-    /// The owner has given a volume up, to which a task that is cut off may still write.
-    pub(super) has_forgotten: bool,
-    /// A home has failed whose data had to fail over by itself.
+    /// A primary has failed whose data had to fail over by itself.
     pub(super) has_expected_failover: bool,
     /// What has happened, as commands and comments.
     pub(super) story: Vec<String>,
 }
 
-/// Which listed copies count.
+/// The states that the live data of a volume has had, and which ones the next task may start with.
+#[derive(Debug, Default)]
+struct History {
+    /// Each state has the time at which it began.
+    states: Vec<(u64, LastRow)>,
+    statements: Vec<Statement>,
+    /// The last loss of an automatic failover that `skep status` has shown.
+    lost_writes: Option<LostWrites>,
+}
+
+/// What skep has shown the owner about the data that the next task gets.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Statement {
+    /// It has everything that was written before this time.
+    LosesWritesAfter(u64),
+    GoesBackTo(LastRow),
+    /// It is this state, or a later one.
+    Since(LastRow),
+    /// It is whatever a node has under that name.
+    Unknown,
+}
+
+/// Which of the listed copies count.
 #[derive(Clone, Copy, PartialEq)]
-enum Copies {
+pub(super) enum Copies {
     All,
-    /// Those of which skep has not said that it will remove them.
+    /// Those that skep never removes or overwrites by itself.
     Lasting,
 }
 
-impl Life {
-    /// Each running container writes one row to each of its volumes.
-    pub(super) fn write(&mut self) {
-        let mut writers: BTreeMap<VolumeName, Vec<(NodeId, String)>> = BTreeMap::new();
+impl History {
+    fn current(&self) -> LastRow {
+        self.states.last().and_then(|(_, row)| *row)
+    }
 
-        for node in Vec::from_iter(self.cards.keys().copied()) {
-            for writer in self.world.machine(node).engine.writers() {
-                for mount in &writer.mounts {
-                    let volume = VolumeName::new(&mount.source);
-                    for (other_node, other) in writers.get(&volume).into_iter().flatten() {
-                        let is_allowed = if *other_node == node {
-                            self.ledger.may_share
-                        } else {
-                            self.ledger.may_run_on_two_nodes
-                        };
-                        if !is_allowed {
-                            let detail =
-                                format!("{} and {other} write to {volume}", writer.container);
-                            self.world.report_violation(Rule::OneWriter, detail);
-                        }
-                    }
+    fn is_restored(&self) -> bool {
+        let mut statements = self.statements.iter();
+        statements.any(|it| matches!(it, Statement::GoesBackTo(_) | Statement::Since(_)))
+    }
 
-                    // skep answers for the rows of another container only once it takes it over.
-                    let takeover = self
-                        .world
-                        .log
-                        .state()
-                        .takeover_under_way(&super::file::name("shop"));
-                    let is_taken_over =
-                        takeover.is_some_and(|it| it.project.volumes.contains(&volume));
-                    if (writer.task.is_some() || is_taken_over) && self.cards[&node].fault.is_none()
-                    {
-                        self.add_row(node, &volume);
-                    }
-                    writers
-                        .entry(volume)
-                        .or_default()
-                        .push((node, writer.container.clone()));
-                }
+    fn allows(&self, found: LastRow) -> bool {
+        let covers = |statement: &Statement| match *statement {
+            Statement::LosesWritesAfter(time) => self.has_had_since(found, time),
+            Statement::GoesBackTo(row) => row == found,
+            Statement::Since(row) => {
+                let mut later = self
+                    .states
+                    .iter()
+                    .map(|(_, it)| *it)
+                    .skip_while(|it| *it != row);
+                row == found || later.any(|it| it == found)
             }
+            Statement::Unknown => true,
+        };
+        found == self.current() || self.statements.iter().any(covers)
+    }
+
+    fn has_had_since(&self, state: LastRow, time: u64) -> bool {
+        for (began_at, row) in self.states.iter().rev() {
+            if *row == state {
+                return true;
+            }
+            if *began_at <= time {
+                return false;
+            }
+        }
+        state.is_none()
+    }
+}
+
+impl Ledger {
+    pub(super) fn row_count(&self) -> usize {
+        self.transactions.len()
+    }
+
+    pub(super) fn note(&mut self, volume: &VolumeName, statement: Statement) {
+        self.history(volume).statements.push(statement);
+        if matches!(statement, Statement::Unknown) {
+            self.split_groups();
         }
     }
 
-    fn add_row(&mut self, node: NodeId, volume: &VolumeName) {
-        self.ledger.row_count += 1;
-        let row = self.ledger.row_count;
-        let expected = self.ledger.last_rows.insert(volume.clone(), row);
+    /// Call this when the owner changes some volumes of a group without the others.
+    pub(super) fn split_groups(&mut self) {
+        self.first_whole_transaction = self.row_count() as u32;
+    }
 
-        let recorded = self.world.log.state().volume(volume);
-        let is_former_home = recorded
-            .and_then(|it| it.home_node())
-            .is_some_and(|it| it != node);
-        let is_given_up =
-            self.ledger.has_forgotten && recorded.is_none_or(|it| it.phase_on(node).is_none());
-        if !is_given_up {
-            self.ledger.confirmed.insert(row);
+    /// Call this when the owner has changed the live data by hand, which makes it a real state.
+    pub(super) fn tamper_with(&mut self, volume: &VolumeName, state: LastRow, now: u64) {
+        // A move that is under way may have copied the previous state already.
+        let history = self.history(volume);
+        history
+            .statements
+            .push(Statement::GoesBackTo(history.current()));
+        history.states.push((now, state));
+        self.split_groups();
+    }
+
+    fn history(&mut self, volume: &VolumeName) -> &mut History {
+        self.volumes.entry(volume.clone()).or_default()
+    }
+}
+
+impl Life {
+    /// Checks the containers that run. Then each writes one row to each of its volumes.
+    pub(super) fn write(&mut self) {
+        self.note_lost_writes();
+
+        let mut writers = Vec::new();
+        for node in self.cards.keys() {
+            for mut writer in self.world.machine(*node).engine.writers() {
+                writer
+                    .mounts
+                    .retain(|it| super::file::has_volume(&it.source));
+                writers.push((*node, writer));
+            }
         }
+        self.check_one_writer(&writers);
 
-        if is_former_home && !self.ledger.may_run_on_two_nodes {
-            let detail = format!("{volume} has another home, while {node} still writes to it");
-            self.world.report_violation(Rule::OneWriter, detail);
+        let running = writers
+            .iter()
+            .map(|(node, it)| (*node, it.container.clone()));
+        let previous = std::mem::replace(&mut self.ledger.running, running.collect());
+        for (node, writer) in &writers {
+            if !self.is_answerable_for(writer) || !self.has_disk(*node) {
+                continue;
+            }
+
+            let has_started = !previous.contains(&(*node, writer.container.clone()));
+            self.check_data(*node, writer, has_started);
+            if self.cards[node].fault.is_none() {
+                self.commit_transaction(*node, writer);
+            }
         }
-
-        let new = Data {
-            rows: Vec::new(),
-            created_at: self.world.now,
-        };
-        let data = self.card(node).places.entry(volume.clone()).or_insert(new);
-        let found = data.rows.last().copied();
-        data.rows.push(row);
-
-        if found != expected && !self.ledger.may_go_back {
-            let detail = format!("{volume} on {node} ends with row {found:?}, not {expected:?}");
-            self.world.report_violation(Rule::StartsWithItsData, detail);
-        }
+        self.close_databases(&writers);
     }
 
     pub(super) fn check_writes(&mut self) {
         let listed = self.listed_rows(Copies::All);
-        let lost: Vec<&u32> = self
-            .ledger
-            .confirmed
-            .iter()
-            .filter(|it| !listed[**it as usize])
-            .collect();
+        let confirmed = self.ledger.confirmed.iter();
+        let lost = Vec::from_iter(confirmed.filter(|it| !listed[**it as usize]));
 
         if let Some(first) = lost.first() {
             let detail = format!("{} rows are lost, from row {first} on", lost.len());
@@ -130,153 +188,190 @@ impl Life {
         }
     }
 
-    /// Call this after an accident, or after the owner has agreed to a loss. What has survived that
-    /// must still not be lost, unless it is only in a copy whose end skep has announced before.
+    /// Call this after an accident, or after the owner has agreed to delete data. The rows that
+    /// have survived must still not be lost.
     pub(super) fn excuse_what_is_gone(&mut self) {
         let listed = self.listed_rows(Copies::Lasting);
         self.ledger.confirmed.retain(|it| listed[*it as usize]);
-        self.ledger.may_go_back = true;
     }
 
-    /// Continues with an older state. Its question says that later services, and data that was set
-    /// aside since, are no longer listed. But the data in use and its standbys must be found again.
-    pub(super) fn go_back_to(&mut self, older: State) {
-        let mut in_use = BTreeSet::new();
-        for volume in older.volumes().filter(|it| it.home.is_some()) {
-            let home = self.world.log.state().home(&volume.name);
-            let member = home.filter(|it| older.node(*it).is_some());
-            let data = member.and_then(|it| self.cards[&it].places.get(&volume.name));
-            in_use.extend(data.into_iter().flat_map(|it| &it.rows));
-
-            let replications = self.world.log.state().replications_of(&volume.name);
-            for standby in replications.filter(|it| it.step == ReplicationStep::Standby) {
-                let copy = self.cards[&standby.target].copies.get(&standby.id);
-                let data = copy.and_then(|it| it.volumes.get(&volume.name));
-                in_use.extend(data.into_iter().flat_map(|it| &it.rows));
-            }
-        }
-        in_use.retain(|it| self.ledger.confirmed.contains(it));
-
-        // The older state has the replications that have set these aside, but not their reports.
-        for replication in older.replications() {
-            let places = &self.cards[&replication.target].places;
-            let asides = replication
-                .volumes
-                .iter()
-                .filter_map(|it| places.get(&it.kept_as(replication.id.of_set_aside())));
-            for row in asides.flat_map(|it| &it.rows) {
-                self.ledger.confirmed.remove(row);
-            }
-        }
-
-        self.world.log.replace(older);
-        self.excuse_what_is_gone();
-        self.ledger.confirmed.append(&mut in_use);
+    /// Call this when the owner replaces the data of a node that skep shows as unreachable.
+    pub(super) fn abandon_tasks_on(&mut self, node: NodeId) {
+        let machine = self.world.machine(node);
+        let stored = machine.stored_tasks.iter().map(|it| it.task);
+        let created = machine.engine.containers().map(|(task, _)| task);
+        self.ledger.abandoned.extend(stored.chain(created));
     }
 
-    /// The status must not be quiet while tasks run on a former home. `before` is the state that a
-    /// restore has replaced.
-    pub(super) fn check_old_data_is_reported(&mut self, before: &State, restored: &State) {
-        let is_left_behind = |name: &VolumeName| {
-            let (Some(latest), Some(former)) = (before.home(name), restored.home(name)) else {
-                return false;
-            };
+    /// Converts a time that skep has just stated, on the leader's clock.
+    pub(super) fn simulated_time(&self, stated_ms: u64) -> u64 {
+        let age_ms = self.world.stamp().wall.0.saturating_sub(stated_ms);
+        self.world.now.saturating_sub(age_ms)
+    }
 
-            // Nothing can report the data of a node that is gone, and that the backup lacks.
-            let is_member = restored.node(latest).is_some();
-            is_member && latest != former && self.cards[&latest].places.contains_key(name)
-        };
-        let Some(volume) = before.volumes().find(|it| is_left_behind(&it.name)) else {
+    pub(super) fn last_row(&self, node: NodeId, volume: &VolumeName) -> LastRow {
+        self.cards[&node].places.get(volume)?.rows.last().copied()
+    }
+
+    /// skep answers for the rows of another container only once it takes that over.
+    fn is_answerable_for(&self, writer: &RunningWriter) -> bool {
+        let state = self.world.log.state();
+        let takeover = state.takeover_under_way(&super::file::name("shop"));
+        let is_taken_over =
+            |volume| takeover.is_some_and(|it| it.project.volumes.contains(&volume));
+        writer.task.is_some() || volumes_of(writer).any(is_taken_over)
+    }
+
+    /// Whether the task writes to files that the owner has knowingly replaced on another node.
+    fn is_abandoned(&self, node: NodeId, writer: &RunningWriter, volume: &VolumeName) -> bool {
+        let was_unreachable = writer
+            .task
+            .is_some_and(|it| self.ledger.abandoned.contains(&it));
+        was_unreachable && self.world.log.state().home(volume) != Some(node)
+    }
+
+    /// Takes note of what `skep status` says about automatic failovers.
+    fn note_lost_writes(&mut self) {
+        for volume in self.world.log.state().volumes() {
+            let history = self.ledger.history(&volume.name);
+            let previous = std::mem::replace(&mut history.lost_writes, volume.lost_writes.clone());
+
+            if let Some(lost) = &volume.lost_writes
+                && previous.as_ref() != Some(lost)
+                && let Some(after) = lost.after
+            {
+                let loss_ms = lost.failed_over_at.0.saturating_sub(after.0);
+                let time = self.world.now.saturating_sub(loss_ms);
+                history.statements.push(Statement::LosesWritesAfter(time));
+            }
+        }
+    }
+
+    fn check_one_writer(&mut self, writers: &[(NodeId, RunningWriter)]) {
+        let mut seen: Vec<(NodeId, &RunningWriter, VolumeName)> = Vec::new();
+
+        for (node, writer) in writers {
+            for volume in volumes_of(writer) {
+                let is_own = |node, writer: &RunningWriter| {
+                    writer.task.is_some() && !self.is_abandoned(node, writer, &volume)
+                };
+                let mut others = seen.iter().filter(|(_, _, it)| *it == volume);
+                let conflict = others.find(|(other_node, other, _)| {
+                    if other_node == node {
+                        !self.ledger.may_share
+                    } else {
+                        is_own(*node, writer) && is_own(*other_node, other)
+                    }
+                });
+
+                if let Some((_, other, _)) = conflict {
+                    let names = format!("{} and {}", writer.container, other.container);
+                    let detail = format!("{names} write to {volume}");
+                    return self.world.report_violation(Rule::OneWriter, detail);
+                }
+                seen.push((*node, writer, volume));
+            }
+        }
+    }
+
+    fn check_data(&mut self, node: NodeId, writer: &RunningWriter, has_started: bool) {
+        let mut volumes = Vec::from_iter(volumes_of(writer));
+        volumes.retain(|it| !self.is_abandoned(node, writer, it));
+
+        // The group may have got another volume since the owner has asked for a restore.
+        let restored = volumes
+            .iter()
+            .filter(|it| self.ledger.history(it).is_restored());
+        if (1..volumes.len()).contains(&restored.count()) {
+            self.ledger.split_groups();
+        }
+
+        for volume in volumes {
+            let found = self.last_row(node, &volume);
+            let is_settled = has_started && self.is_settled_on(node, &volume);
+            let now = self.world.now;
+            let history = self.ledger.history(&volume);
+
+            if !history.allows(found) {
+                let detail = format!(
+                    "{} starts on {node} with {volume} at row {found:?} instead of {:?}, and skep \
+                     has stated {:?}",
+                    writer.container,
+                    history.current(),
+                    history.statements
+                );
+                return self.world.report_violation(Rule::StartsWithItsData, detail);
+            }
+
+            if found != history.current() {
+                history.states.push((now, found));
+            }
+            if is_settled {
+                history.statements.clear();
+            }
+            self.check_transaction_is_whole(node, writer, found);
+        }
+    }
+
+    /// The volumes of a task must be from the same instant.
+    fn check_transaction_is_whole(&mut self, node: NodeId, writer: &RunningWriter, last: LastRow) {
+        let Some(last) = last.filter(|it| *it >= self.ledger.first_whole_transaction) else {
             return;
         };
 
-        let problems = self.problems().unwrap_or_default();
-        if !problems.iter().any(|it| it.kind == ProblemKind::OldData) {
-            let detail = format!(
-                "{} has old data, and the status does not say so",
-                volume.name
-            );
-            self.world.report_violation(Rule::StartsWithItsData, detail);
+        for (volume, row) in &self.ledger.transactions[last as usize] {
+            let data = self.cards[&node].places.get(volume);
+            let has_row = data.is_some_and(|it| it.rows.binary_search(row).is_ok());
+
+            if !has_row && volumes_of(writer).any(|it| it == *volume) {
+                let detail = format!("{node} has row {last}, but {volume} lacks row {row}");
+                return self.world.report_violation(Rule::StartsWithItsData, detail);
+            }
         }
     }
 
-    /// Returns for each row whether it is in one of these copies, or in use.
-    fn listed_rows(&self, copies: Copies) -> Vec<bool> {
-        let state = self.world.log.state();
-        let mut found: Vec<&Data> = Vec::new();
+    fn commit_transaction(&mut self, node: NodeId, writer: &RunningWriter) {
+        let first_row = self.ledger.row_count() as u32;
+        let rows = Vec::from_iter(volumes_of(writer).zip(first_row..));
+        let now = self.world.now;
 
-        let mut ending = Vec::new();
-        if copies == Copies::Lasting {
-            ending.extend(
-                state
-                    .kept_copies()
-                    .iter()
-                    .filter(|it| it.is_ancestor(state))
-                    .map(|it| it.kept.id),
-            );
+        for (volume, row) in &rows {
+            self.ledger.transactions.push(rows.clone());
+            self.card(node).add_row(volume, *row, now);
+
+            let is_abandoned = self.is_abandoned(node, writer, volume);
+            if !is_abandoned {
+                self.ledger.history(volume).states.push((now, Some(*row)));
+            }
+
+            // A task may still write for a moment after the owner has given its volume up.
+            let mut statements = self.ledger.history(volume).statements.iter();
+            let is_given_up = is_abandoned || statements.any(|it| matches!(it, Statement::Unknown));
+            if !is_given_up || self.is_listed(node, volume) {
+                self.ledger.confirmed.insert(*row);
+            }
         }
+    }
 
-        for volume in state.volumes() {
-            for (node, holder) in &volume.holders {
-                let is_ending = holder.kept.is_some_and(|it| ending.contains(&it.id));
-                if holder.phase != VolumeHolderPhase::Leaving && !is_ending {
-                    found.extend(self.cards[node].places.get(&volume.name));
+    /// A database that stops cleanly deletes its write-ahead log.
+    fn close_databases(&mut self, writers: &[(NodeId, RunningWriter)]) {
+        let now = self.world.now;
+        for (node, card) in &mut self.cards {
+            if !self.world.machine(*node).has_power() || card.fault.is_some() {
+                continue;
+            }
+
+            for (volume, data) in &mut card.places {
+                let mut local = writers.iter().filter(|(on, _)| on == node);
+                let is_open = local.any(|(_, writer)| volumes_of(writer).any(|it| it == *volume));
+                if !is_open && std::mem::take(&mut data.has_log) {
+                    data.changed_at = now;
                 }
             }
         }
-
-        for replication in state.replications().filter(|it| !ending.contains(&it.id)) {
-            let card = &self.cards[&replication.target];
-            let is_temporary = replication.step.changes_home()
-                && replication.standby.is_none()
-                && replication.kept.is_none();
-            let is_unwanted =
-                replication.standby.is_some_and(|it| it.copies == 0) && replication.kept.is_none();
-            if copies == Copies::Lasting
-                && (is_temporary || is_unwanted || replication.step == ReplicationStep::Removing)
-            {
-                continue;
-            }
-
-            // What an installation has moved is listed when the managers have its report.
-            let names = || replication.volumes.iter();
-            found.extend(
-                names()
-                    .filter_map(|it| card.places.get(&it.kept_as(replication.id.of_set_aside()))),
-            );
-            if replication.step == ReplicationStep::Removing {
-                continue;
-            }
-            if card
-                .copies
-                .get(&replication.id)
-                .is_some_and(|it| it.is_promoted)
-            {
-                let is_leaving = |name| {
-                    state
-                        .volume(name)
-                        .is_some_and(|it| it.is_leaving(replication.target))
-                };
-                let staying = names().filter(|it| !is_leaving(it));
-                found.extend(staying.filter_map(|it| card.places.get(it)));
-            }
-
-            let rescued = replication.rescue.as_ref().map(|it| it.kept_as);
-            for id in rescued.into_iter().chain([replication.id]) {
-                found.extend(
-                    card.copies
-                        .get(&id)
-                        .into_iter()
-                        .flat_map(|it| it.volumes.values()),
-                );
-                found.extend(names().filter_map(|it| card.places.get(&it.kept_as(id))));
-            }
-        }
-
-        let mut listed = vec![false; self.ledger.row_count as usize + 1];
-        for row in found.iter().flat_map(|it| &it.rows) {
-            listed[*row as usize] = true;
-        }
-        listed
     }
+}
+
+fn volumes_of(writer: &RunningWriter) -> impl Iterator<Item = VolumeName> {
+    writer.mounts.iter().map(|it| VolumeName::new(&it.source))
 }

@@ -12,18 +12,19 @@ mod file;
 mod forecasts;
 mod health;
 mod ledger;
+mod listing;
 mod owner;
 mod stack_affinity;
+mod statements;
 mod steps;
 mod upgrades;
 
 use crate::checks::Violation;
 use crate::world::World;
-use cards::{Card, Data};
+use cards::Card;
 use common::backup::BackupId;
 use common::cluster::FEATURE_LEVEL;
-use common::volume::VolumeName;
-use common::volume::kept::KeptReason;
+use common::volume::snapshot::SnapshotKind;
 use common::{IdGen, NodeId};
 use file::File;
 use ledger::Ledger;
@@ -41,7 +42,7 @@ struct Life {
     cards: BTreeMap<NodeId, Card>,
     /// The last image that the owner has made of each card.
     images: BTreeMap<NodeId, Card>,
-    snapshots: Vec<(BackupId, BTreeMap<VolumeName, Data>)>,
+    backups: BTreeMap<BackupId, cards::Rows>,
     /// The state in the last backup.
     saved_state: Option<State>,
     repository: Option<commits::Repository>,
@@ -81,7 +82,7 @@ fn no_life_loses_a_confirmed_write() {
     };
 
     let mut failures = 0;
-    let mut reasons = Vec::new();
+    let mut kinds = Vec::new();
     let mut has_expected_failover = false;
     let mut unplayed = Vec::from_iter(commands::PLAYED.split(", ").map(|it| format!("skep {it}")));
     unplayed
@@ -92,14 +93,7 @@ fn no_life_loses_a_confirmed_write() {
         let steps = steps_of(seed);
         let life = Life::play(seed, &steps);
         has_expected_failover |= life.ledger.has_expected_failover;
-        reasons.extend(
-            life.world
-                .log
-                .state()
-                .kept_copies()
-                .iter()
-                .map(|it| it.kept.reason),
-        );
+        kinds.extend(life.world.log.state().snapshots().map(|it| it.kind));
         for line in life
             .ledger
             .story
@@ -128,9 +122,12 @@ fn no_life_loses_a_confirmed_write() {
         assert!(unplayed.is_empty(), "no life has {unplayed:?}");
         assert!(has_expected_failover, "no life expects a failover");
 
-        use KeptReason::{Emptied, FailedOver, HomeChanged, Moved, Recovered, Restored};
-        for reason in [Moved, FailedOver, Restored, HomeChanged, Emptied, Recovered] {
-            assert!(reasons.contains(&reason), "no life has a copy {reason}");
+        use SnapshotKind::{BeforeUpgrade, Daily, FormerPrimary, FormerStandby};
+        for kind in [Daily, BeforeUpgrade, FormerPrimary, FormerStandby] {
+            assert!(
+                kinds.contains(&kind),
+                "no life has a snapshot of the kind {kind}"
+            );
         }
     }
 }
@@ -196,7 +193,7 @@ impl Life {
                 .map(|it| (*it, Card::default()))
                 .collect(),
             images: BTreeMap::new(),
-            snapshots: Vec::new(),
+            backups: BTreeMap::new(),
             saved_state: None,
             repository: None,
             ledger: Ledger::default(),
@@ -215,6 +212,7 @@ impl Life {
 
         life.recover();
         life.run_for(15);
+        life.check_all_snapshots_are_listed();
         life.check_leases_are_needed();
         life.check_remedies_help();
         life.check_stack_is_on_one_node();

@@ -3,20 +3,20 @@
 use super::Life;
 use super::cards::{Card, OCCUPIED};
 use super::commands::parse;
+use super::steps::Edit;
 use super::steps::{Death, DiskFault, Step, Which};
 use crate::bootstrap;
 use crate::checks::Rule;
+use crate::engine;
 use crate::machine::{Machine, Membership};
 use crate::{agent, faults, users};
 use common::backup::{Backup, BackupRepository, BackupSettings};
 use common::cluster::FEATURE_LEVEL;
-use common::command::{Command, Risks};
+use common::command::Risks;
 use common::node::{DownReason, Node, Role};
 use common::service::Service;
 use common::stack::git::GitDeployment;
 use common::status::problem::{Problem, ProblemKind};
-use common::volume::replication::ReplicationStep;
-use common::volume::standby::FailoverMode;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, TaskId};
 use manager_core::background::{Job, JobResult, Lane};
@@ -24,11 +24,12 @@ use manager_core::features::backups::Assignment;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::{RequestError, recovery, replications, volumes, writers};
+use manager_core::requests::{RequestError, recovery, replications, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::{Change, VolumeChange};
 use manager_core::state::volume_groups;
+use manager_core::state::volume_operations;
 use manager_core::status;
 use std::collections::BTreeMap;
 
@@ -48,6 +49,9 @@ const QUORUM: status::Quorum = status::Quorum {
 impl Life {
     pub(super) fn take(&mut self, step: Step) {
         let rows = self.file.rows;
+        if matches!(step, Step::Deploy(Edit::ToggleUploads | Edit::RenameVolume)) {
+            self.ledger.split_groups();
+        }
 
         match step {
             Step::Wait { seconds } => {
@@ -74,8 +78,8 @@ impl Life {
                 );
             }
             Step::Join(role) => self.join(role),
-            Step::UseKept(position) => self.run_on_kept("use", rows, position),
-            Step::RemoveKept(position) => self.run_on_kept("rm", rows, position),
+            Step::RestoreSnapshot(position) => self.run_on_snapshot("restore", rows, position),
+            Step::RemoveSnapshot(position) => self.run_on_snapshot("rm", rows, position),
             Step::BackUp => {
                 self.back_up();
                 self.saved_state = Some(self.world.log.state().clone());
@@ -85,13 +89,9 @@ impl Life {
             Step::Recover => self.recover_without(self.node(Which::Home)),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
-            Step::EmptyVolume => {
-                let home = self.node(Which::Home);
-                self.tell(format!("# on node{}: rm -r {rows}/*", home.0));
-                self.card(home).places.remove(&VolumeName::new(rows));
-                self.excuse_what_is_gone();
-            }
-            Step::PruneVolume(on) => self.prune_volume(self.node(on)),
+            Step::EmptyVolume => self.empty_volume(),
+            Step::Compact => self.compact(),
+            Step::Prune(on) => self.prune(self.node(on)),
             Step::SaveImages => {
                 self.tell("# the owner makes images of all cards".to_owned());
                 self.images.clone_from(&self.cards);
@@ -169,28 +169,63 @@ impl Life {
         self.world.report_violation(Rule::Replicas, detail);
     }
 
-    fn prune_volume(&mut self, node: NodeId) {
-        let rows = self.file.rows;
-        self.run("stack rm shop");
-        self.run_for(15);
-
+    fn empty_volume(&mut self) {
+        let home = self.node(Which::Home);
+        let rows = VolumeName::new(self.file.rows);
         let now = self.world.now;
-        if self
-            .world
-            .machine_mut(node)
-            .engine
-            .replace_volume(rows, now)
-        {
-            self.tell(format!(
-                "# on node{}: docker volume prune; docker run -v {rows}:/d",
-                node.0
-            ));
-            self.card(node).places.remove(&VolumeName::new(rows));
-            agent::images_changed(&mut self.world, node);
+
+        if let Some(data) = self.card(home).places.get_mut(&rows) {
+            data.rows.clear();
+            data.changed_at = now;
+
+            self.tell(format!("# on node{}: rm -r {rows}/*", home.0));
+            self.ledger.tamper_with(&rows, None, now);
             self.excuse_what_is_gone();
-            self.run_for(2);
         }
-        self.deploy("shop");
+    }
+
+    fn compact(&mut self) {
+        self.tell("# VACUUM FULL".to_owned());
+        let home = self.node(Which::Home);
+        let rows = VolumeName::new(self.file.rows);
+        let now = self.world.now;
+
+        let is_writable = self.is_working(home) && self.cards[&home].fault.is_none();
+        if is_writable
+            && let Some(data) = self.card(home).places.get_mut(&rows)
+            && data.has_log
+        {
+            data.changed_at = now;
+        }
+    }
+
+    /// Only the leader's list protects a volume here, like one that Docker Compose has created.
+    fn prune(&mut self, node: NodeId) {
+        let state = self.world.log.state();
+        let database = state.service_named(&format!("shop_{}", self.file.database));
+        let should_run = database.is_some_and(|it| state.tasks_of(it.id).any(|it| it.is_live()));
+
+        let machine = self.world.machine(node);
+        let is_informed = should_run && self.is_working(node) && machine.agent.session().is_some();
+        let Some(protected) = machine.agent.volumes_in_use.clone().filter(|_| is_informed) else {
+            return;
+        };
+
+        let tasks = Vec::from_iter(machine.engine.containers().map(|(task, _)| task));
+        self.tell(format!(
+            "# on node{}: all containers crash; docker system prune --volumes",
+            node.0
+        ));
+        for task in tasks {
+            engine::remove(&mut self.world, node, task);
+        }
+
+        if !protected.contains(self.file.rows) {
+            let rows = [self.file.rows.to_owned()].into();
+            self.world.machine_mut(node).engine.remove_volumes(&rows);
+            agent::images_changed(&mut self.world, node);
+        }
+        self.run_for(2);
     }
 
     /// If the status is quiet about data with `failover: auto`, a standby must really take over.
@@ -206,6 +241,10 @@ impl Life {
         match death {
             Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly),
             Death::Shutdown => self.shut_down(home),
+            Death::HungEngine => {
+                self.tell(format!("# the engine of node{} hangs", home.0));
+                engine::set_hung(&mut self.world, home, true);
+            }
             Death::InLongBlackout => {
                 self.tell(format!(
                     "# a long blackout, after which node{} does not boot",
@@ -334,8 +373,8 @@ impl Life {
     /// Without faults, a failover does not wait for long, even if a time limit would end that.
     fn check_failovers_begin(&mut self) {
         let now = self.world.stamp().at;
-        let is_stuck = self.world.log.state().replications().any(|it| {
-            matches!(it.step, ReplicationStep::Fencing(_))
+        let is_stuck = self.world.log.state().volume_operations().any(|it| {
+            it.step == volume_operations::Step::Stopping
                 && now.since(it.since.at).as_secs() > 4 * RECOVERY_ROUND_SECONDS
         });
 
@@ -353,6 +392,7 @@ impl Life {
         }
         for node in Vec::from_iter(self.cards.keys().copied()) {
             self.repair_disk(node);
+            engine::set_hung(&mut self.world, node, false);
         }
         faults::heal(&mut self.world);
     }
@@ -404,9 +444,9 @@ impl Life {
     /// Types a command, without the word `skep`.
     pub(super) fn run(&mut self, command: &str) {
         let words: Vec<&str> = command.split(' ').collect();
-        if let ["volume", "kept", "ls", volume] = words[..] {
+        if let ["snapshot", "ls", volume] = words[..] {
             let position = self.world.rng.below(16) as usize;
-            return self.run_on_kept("use", volume, position);
+            return self.run_on_snapshot("restore", volume, position);
         }
 
         if command == super::upgrades::DEPLOY_OTHER_IMAGE {
@@ -433,8 +473,8 @@ impl Life {
         let Some(decided) = self.world.decide_with_consent(&parsed, &mut ids) else {
             return;
         };
-        let changes = match decided {
-            Ok(decision) => decision.changes,
+        let decision = match decided {
+            Ok(decision) => decision,
             Err(refusal) => {
                 self.tell(format!("skep {command}    # refused: {refusal}"));
 
@@ -453,6 +493,7 @@ impl Life {
 
         self.tell(format!("skep {command}"));
         let before = self.world.log.state().clone();
+        let changes = decision.changes.clone();
         self.world.request(changes.clone());
         if self.world.log.state().version() == before.version() {
             return;
@@ -460,9 +501,6 @@ impl Life {
 
         self.follow_membership();
         self.agree_to(&risks::of_changes(&before, &changes));
-        if let Command::RemoveVolumes { removal } = &parsed {
-            self.agree_to(&volumes::risks_of_removal(&before, removal, &changes));
-        }
         self.ledger.may_share |= accepts_other_writer(&changes);
         if let ["stack" | "service", "rollback", given] = words[..] {
             self.ledger.may_share |= has_second_writers(&before, changes, given);
@@ -476,20 +514,16 @@ impl Life {
             agent::images_changed(&mut self.world, node);
         }
 
-        self.ledger.has_forgotten |= words.contains(&"--forget");
-        if words[0] == "volume" && !matches!(words[1], "mv" | "create")
-            || words.contains(&"--with-data")
-        {
-            self.ledger.may_go_back = true;
-            self.ledger.may_run_on_two_nodes = true;
-        }
+        self.note_statements(&before, &decision);
 
         // These commands name the loss themselves.
         let is_given_up = match words[..] {
-            ["volume", "rm", "--node", node, volume] => before
-                .home(&VolumeName::new(volume))
-                .is_none_or(|it| node == format!("node{}", it.0)),
-            ["volume", "rm", ..] | ["volume", "kept", "rm", _] => true,
+            ["volume", "rm", "--node", node, volume] => {
+                let primary = before.home(&VolumeName::new(volume));
+                !decision.risks.is_empty()
+                    || primary.is_none_or(|it| node == format!("node{}", it.0))
+            }
+            ["volume", "rm", ..] | ["snapshot", "rm", _] => true,
             _ => false,
         };
         if is_given_up {
@@ -530,33 +564,28 @@ impl Life {
 
     /// A loss is excused only if the question has named it.
     fn agree_to(&mut self, risks: &[Risk]) {
-        if risks.iter().any(|it| {
-            matches!(
-                it,
-                Risk::CopyRemoved { .. }
-                    | Risk::KeptCopyRemoved { .. }
-                    | Risk::StandbyRemoved { .. }
-                    | Risk::HomeRemoved { .. }
-            )
-        }) {
+        if risks
+            .iter()
+            .any(|it| matches!(it, Risk::DataGivenUp { .. } | Risk::HomeRemoved { .. }))
+        {
             self.excuse_what_is_gone();
         }
     }
 
-    fn run_on_kept(&mut self, verb: &str, volume: &str, position: usize) {
-        let mut copies = self
-            .world
-            .view()
-            .map(status::kept_copies)
-            .unwrap_or_default();
-        copies.retain(|it| it.volumes.contains(&VolumeName::new(volume)));
+    fn run_on_snapshot(&mut self, verb: &str, volume: &str, position: usize) {
+        let mut snapshots = self.world.view().map(status::snapshots).unwrap_or_default();
+        snapshots.retain(|it| it.volumes.contains(&VolumeName::new(volume)));
 
-        if let Some(copy) = copies.iter().cycle().nth(position) {
+        if let Some(snapshot) = snapshots.iter().rev().cycle().nth(position) {
+            let id = snapshot.id;
             self.tell(format!(
-                "# {} is on {}, {}",
-                copy.id, copy.node_name, copy.reason
+                "# {id} is on {}: {}",
+                snapshot.node_name, snapshot.kind
             ));
-            self.run(&format!("volume kept {verb} {}", copy.id));
+            match verb {
+                "rm" => self.run(&format!("snapshot rm {id}")),
+                _ => self.run(&format!("snapshot restore {volume} {id}")),
+            }
         }
     }
 
@@ -572,8 +601,6 @@ impl Life {
         stack: &str,
         commit: Option<&GitDeployment>,
     ) -> Result<(), RequestError> {
-        self.ledger.may_go_back |= self.file.failover == FailoverMode::Auto;
-
         let mut ids = self.ids();
         let before = self.world.log.state().clone();
         let spec = self.file.spec(stack);
@@ -642,7 +669,7 @@ impl Life {
     }
 
     fn take_snapshot(&mut self, part: &Assignment) -> Backup {
-        let id = format!("{:08}", self.snapshots.len());
+        let id = format!("{:08}", self.backups.len());
         let snapshot = Backup {
             id: id.parse().expect("it has eight digits"),
             time: self.world.stamp().wall,
@@ -653,9 +680,12 @@ impl Life {
             size_bytes: 1,
         };
 
-        let mut saved = self.cards[&part.node].places.clone();
-        saved.retain(|name, _| part.volumes.contains(name));
-        self.snapshots.push((snapshot.id.clone(), saved));
+        let places = &self.cards[&part.node].places;
+        let saved = part
+            .volumes
+            .iter()
+            .filter_map(|it| Some((it.clone(), places.get(it)?.rows.clone())));
+        self.backups.insert(snapshot.id.clone(), saved.collect());
         snapshot
     }
 
@@ -680,8 +710,9 @@ impl Life {
         }
         self.run_for(5);
 
-        let before = self.world.log.state().clone();
-        self.go_back_to(recovered.state);
+        self.note_restored_cluster(&recovered.state);
+        self.world.log.replace(recovered.state);
+        self.excuse_what_is_gone();
 
         // Tasks that have ended since the backup may start once more.
         self.world.attempts.clear();
@@ -691,11 +722,10 @@ impl Life {
         self.follow_membership();
         faults::power_on(&mut self.world);
         self.run_for(REPORT_SECONDS);
-        self.check_old_data_is_reported(&before, &saved);
     }
 
     /// Does nothing unless the node is one of two managers. No confirmed write is excused: what the
-    /// standby lacks must be in the kept copy.
+    /// standby lacks must be in a snapshot.
     fn recover_without(&mut self, dead: NodeId) {
         let managers = Vec::from_iter(self.world.managers.iter().copied());
         let survivor = match managers[..] {
@@ -709,8 +739,7 @@ impl Life {
 
         let state = self.world.log.state();
         let machine = Node::clone(state.node(survivor).expect("it is a manager"));
-        let mut recovered = recovery::recover(state, machine).expect("it is a member");
-        recovered.note_complete_log(state);
+        let recovered = recovery::recover(state, machine).expect("it is a member");
 
         self.tell(format!("skep recover    # node{} is unplugged", dead.0));
         self.world.log.replace(recovered.state);
@@ -742,6 +771,12 @@ impl Life {
         self.world.machine_mut(node).milestone = card.milestone;
         self.world.machine_mut(node).stored_tasks.clear();
         *self.card(node) = card;
+        for volume in Vec::from_iter(self.cards[&node].places.keys().cloned()) {
+            if self.world.log.state().home(&volume) == Some(node) {
+                self.ledger
+                    .tamper_with(&volume, self.last_row(node, &volume), self.world.now);
+            }
+        }
         self.repair_disk(node);
         self.run_for(5);
     }
@@ -819,11 +854,8 @@ impl Life {
 
         let found = match which {
             Which::Home => state.home(&rows),
-            Which::Standby => state
-                .replications_of(&rows)
-                .find(|it| it.step == ReplicationStep::Standby)
-                .map(|it| it.target),
-            Which::KeptCopy => state.kept_copies().last().map(|it| it.node),
+            Which::Standby => state.standbys_of(&rows).next().map(|it| it.node),
+            Which::Snapshot => state.snapshots_of(&rows).last().map(|it| it.node),
             Which::Number(number) => {
                 let nodes = Vec::from_iter(state.nodes());
                 Some(nodes[number as usize % nodes.len()].id)

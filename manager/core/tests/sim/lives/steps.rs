@@ -19,9 +19,9 @@ pub(super) enum Step {
     /// `NODE`, `VOLUME` and `SERVICE` stand for the node, and for the database's volume and name.
     Type(&'static str, Which),
     Join(Role),
-    /// These two take the copy at this position of the list.
-    UseKept(usize),
-    RemoveKept(usize),
+    /// These two take the snapshot at this position of the list.
+    RestoreSnapshot(usize),
+    RemoveSnapshot(usize),
     BackUp,
     /// The cluster continues with its state from the last backup.
     RestoreCluster,
@@ -32,9 +32,10 @@ pub(super) enum Step {
     /// Docker Compose runs the database, while skep does not.
     ComposeUp(Which),
     EmptyVolume,
-    /// The stack is removed. `docker volume prune` deletes the volume, and a look at it with
-    /// `docker run` creates an empty one. Then the stack is deployed again.
-    PruneVolume(Which),
+    /// The database rewrites all its files, like `VACUUM FULL`.
+    Compact,
+    /// The database crashes, and the owner runs `docker system prune --volumes` to make room.
+    Prune(Which),
     SaveImages,
     OldImage(Which),
     NewCard(Which),
@@ -76,6 +77,7 @@ pub(super) enum Death {
     InLongBlackout,
     ReadOnlyDisk,
     Shutdown,
+    HungEngine,
 }
 
 /// A node, by its part at the time of the step. So a step keeps its meaning in a shorter life.
@@ -83,7 +85,7 @@ pub(super) enum Death {
 pub(super) enum Which {
     Home,
     Standby,
-    KeptCopy,
+    Snapshot,
     Number(u64),
 }
 
@@ -144,7 +146,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
     let skep = |command| Step::Type(command, node);
     let deploy = Step::Deploy(Edit::Nothing);
     let move_volume = skep("volume mv VOLUME NODE");
-    let restore = skep("volume restore --node NODE VOLUME");
+    let restore = skep("snapshot restore --node NODE VOLUME");
 
     vec![
         vec![Step::Deploy(Edit::RenameService)],
@@ -196,21 +198,32 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
             skep("volume rm --forget VOLUME"),
             skep("volume rm --node NODE VOLUME"),
         ],
-        vec![Step::UseKept(position)],
-        vec![Step::RemoveKept(position)],
+        vec![Step::RestoreSnapshot(position)],
+        vec![
+            skep("volume update --accept-loss VOLUME"),
+            Step::OldImage(node),
+        ],
+        vec![Step::RemoveSnapshot(position)],
         vec![Step::BackUp, restore, restore],
         vec![Step::BackUp, Step::RestoreCluster, Step::RestoreCluster],
         vec![Step::FollowRemedies],
-        vec![Step::EmptyVolume, Step::PruneVolume(node)],
+        vec![Step::EmptyVolume],
+        vec![Step::Compact, Step::ShutDown(Which::Home)],
+        vec![Step::Prune(node)],
         vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
         vec![Step::NewCard(node)],
         vec![Step::BreakDisk(node, fault)],
         vec![Step::Unplug(node)],
         vec![Step::ShutDown(node)],
         vec![Step::Recover, skep("node promote NODE")],
-        [Death::InLongBlackout, Death::ReadOnlyDisk, Death::Shutdown]
-            .map(Step::LoseHome)
-            .to_vec(),
+        [
+            Death::InLongBlackout,
+            Death::ReadOnlyDisk,
+            Death::Shutdown,
+            Death::HungEngine,
+        ]
+        .map(Step::LoseHome)
+        .to_vec(),
         vec![Step::Blackout, Step::BlackoutWithOneSurvivor(node)],
         vec![Step::ToggleCable(node)],
         vec![Step::ToggleCable(Which::Home)],
@@ -226,7 +239,7 @@ fn which(random: &mut IdGen) -> Which {
     match random.below(6) {
         0 | 1 => Which::Home,
         2 => Which::Standby,
-        3 => Which::KeptCopy,
+        3 => Which::Snapshot,
         _ => Which::Number(random.below(30)),
     }
 }

@@ -6,7 +6,7 @@ use super::steps::{Edit, Step, Which};
 use common::IdGen;
 use common::node::Role;
 use common::volume::VolumeName;
-use common::volume::kept::KeptReason;
+use common::volume::snapshot::SnapshotKind;
 
 const SECONDS_MAX: u64 = 300;
 
@@ -36,7 +36,7 @@ pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
             Step::Wait { seconds: 1 },
             skep("stack cancel shop"),
         ],
-        &[ROLL_BACK],
+        &[ROLL_BACK, skep("stack rollback --with-data --to 2 shop")],
     ];
     for _ in 0..12 {
         // The first steps set the cluster up.
@@ -125,39 +125,10 @@ fn a_rollback_has_the_rows_of_the_old_version_and_no_others() {
         assert!(after.starts_with(&before));
         assert!(!after.contains(&migrated[0]));
 
-        // The rows of the new version are in a kept copy.
+        // The rows of the new version are in a snapshot.
         life.check_writes();
         assert!(life.world.violations.is_empty());
     }
-}
-
-#[test]
-fn an_upgrade_waits_instead_of_removing_an_earlier_point() {
-    let mut life = Life::with_standby(0);
-    for _ in 0..6 {
-        life.take(UPGRADE);
-        life.run_for(60);
-    }
-
-    let state = life.world.log.state();
-    let points = state.restore_points(&name("shop"));
-    assert_eq!(
-        Vec::from_iter(points.iter().map(|it| it.number)),
-        [1, 2, 3, 4, 5]
-    );
-
-    let mut copies = state.kept_copies();
-    copies.retain(|it| it.kept.reason == KeptReason::Upgraded);
-    assert_eq!(copies.len(), 5);
-
-    life.take(Step::RemoveKept(0));
-    life.run_until(|it| {
-        it.world
-            .log
-            .state()
-            .point_being_saved(&name("shop"))
-            .is_none()
-    });
 }
 
 #[test]
@@ -173,22 +144,22 @@ fn the_revert_of_an_upgrade_that_waits_for_its_point_replaces_it() {
 }
 
 #[test]
-fn neither_a_used_point_nor_retries_push_out_the_point_before_the_first_attempt() {
+fn upgrades_leave_two_snapshots_and_a_rollback_asks_which_one() {
     let mut life = Life::with_standby(0);
-    let again = Step::Deploy(Edit::Nothing);
-    let take_back = Step::Type("stack rollback shop", Which::Home);
-
-    for step in [UPGRADE, ROLL_BACK]
-        .into_iter()
-        .chain([again, take_back].repeat(4))
-    {
-        life.take(step);
+    for _ in 0..5 {
+        life.take(UPGRADE);
         life.run_for(60);
     }
 
-    let points = life.world.log.state().restore_points(&name("shop"));
-    let found = Vec::from_iter(points.iter().map(|it| (it.number, it.is_retry)));
-    assert_eq!(found, [(2, false), (3, true), (4, true), (5, true)]);
+    let state = life.world.log.state();
+    let snapshots = state
+        .snapshots()
+        .filter(|it| it.kind == SnapshotKind::BeforeUpgrade);
+    assert_eq!(snapshots.count(), 2);
+
+    life.take(ROLL_BACK);
+    let refusal = life.ledger.story.last().expect("the owner has typed it");
+    assert_eq!(refusal.matches("`--to ").count(), 2, "{refusal}");
 }
 
 #[test]

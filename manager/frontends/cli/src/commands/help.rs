@@ -43,7 +43,10 @@ const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
     ),
     ("Websites", &["domain", "address"]),
     ("Security", &["autolock", "unlock", "ca"]),
-    ("Recovery", &["backup", "recover", "restore", "rejoin"]),
+    (
+        "Recovery",
+        &["snapshot", "backup", "recover", "restore", "rejoin"],
+    ),
     ("Monitoring", &["dashboard", "alert", "events"]),
     ("Diagnostics", &["doctor", "version"]),
 ];

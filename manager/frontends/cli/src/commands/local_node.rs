@@ -23,7 +23,7 @@ pub struct LocalNode {
 #[derive(Debug)]
 pub struct ExportedStandby {
     /// They have all that was written before this time.
-    pub time: WallTime,
+    pub time: Option<WallTime>,
     pub paths: Vec<PathBuf>,
 }
 

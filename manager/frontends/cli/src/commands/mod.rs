@@ -33,6 +33,7 @@ mod recovery;
 mod service;
 mod service_logs;
 mod short_names;
+mod snapshot;
 mod stack;
 mod swarm;
 mod tasks;
@@ -222,6 +223,9 @@ Examples:
     /// Manage secrets: confidential files for containers
     #[command(subcommand, mut_subcommands(configs::describe_secrets))]
     Secret(configs::ConfigCommand),
+    /// List, restore and remove the earlier states of volumes
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Manage stacks: applications described by Compose files
     #[command(subcommand)]
     Stack(stack::StackCommand),
@@ -361,6 +365,7 @@ async fn call(client: &Client, command: Command, node: Option<LocalNode>) -> Res
         Command::Doctor(given) => Box::pin(doctor::run(client, &given, node)).await,
         Command::Config(given) => configs::run(client, ConfigKind::Config, given).await,
         Command::Secret(given) => configs::run(client, ConfigKind::Secret, given).await,
+        Command::Snapshot(given) => Box::pin(snapshot::run(client, given)).await,
         Command::Stack(given) => Box::pin(stack::run(client, given)).await,
         Command::Volume(given) => volume::run(client, given, node).await,
         Command::Image(given) => image::run(client, given).await,

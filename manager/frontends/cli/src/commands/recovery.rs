@@ -56,7 +56,7 @@ Examples:
     ///
     /// The command asks before this node becomes the only manager. Then it offers the standbys of
     /// the lost nodes' volumes, and says what each one lacks. A node that returns becomes a worker,
-    /// and its data a kept copy.
+    /// and its data a snapshot.
     ///
     /// It also helps if this manager cannot start, or runs from an old image of its card. To start
     /// from a backup, use `skep restore`. To reconnect one node, use `skep rejoin`.

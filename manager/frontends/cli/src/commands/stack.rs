@@ -72,7 +72,7 @@ Examples:
         #[command(flatten)]
         stack: StackName,
     },
-    /// Let an upgrade go on without the restore point that it waits for
+    /// Let an upgrade go on without the snapshot that it is waiting for
     Continue {
         #[command(flatten)]
         stack: StackName,
@@ -121,13 +121,10 @@ Examples:
         /// Version to restore, as listed by `skep stack history` [default: the previous one]
         #[arg(long, value_name = "VERSION")]
         to: Option<u32>,
-        /// Also bring back the data from before the last upgrade. The present data is kept aside.
-        /// For an earlier upgrade, add --point
-        #[arg(long, conflicts_with = "to")]
+        /// Also bring back the data that the version had before it was upgraded. The current data
+        /// is kept as a snapshot
+        #[arg(long)]
         with_data: bool,
-        /// Earlier restore point to use; the question of --with-data lists them
-        #[arg(long, value_name = "NUMBER", requires = "with_data")]
-        point: Option<u32>,
         #[command(flatten)]
         confirm: ConfirmFlag,
         #[command(flatten)]
@@ -226,13 +223,12 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
         StackCommand::Rollback {
             to,
             with_data,
-            point,
             confirm,
             waiting,
             stack,
         } => {
             let target = if with_data {
-                RollbackTarget::RestorePoint(point)
+                RollbackTarget::WithData(to)
             } else {
                 RollbackTarget::Version(to)
             };

@@ -1,6 +1,5 @@
 //! `skep volume …`: volumes, and the nodes that store their data.
 
-mod kept;
 pub(super) mod moves;
 
 use super::confirmation::ConfirmFlag;
@@ -63,27 +62,13 @@ The tasks run while the data is copied, and stop only for the last changes. If a
 run on their previous node again."
     )]
     Mv(moves::Move),
-    /// Make a standby the home of a volume; this loses the changes since its last sync
+    /// Make a standby the primary of a volume; this may lose the changes since its last sync
     #[command(after_help = "\
 Examples:
   skep volume failover shop_data    # says what will be lost, and asks")]
     #[command(mut_arg("yes", |it| it.help("Do not ask before the latest changes are given up")))]
     Failover(moves::Failover),
-    /// Restore a volume from a backup, in its place or under a new name
-    #[command(after_help = "\
-Examples:
-  skep volume restore shop_data                         # says what it replaces, and asks
-  skep volume restore --at 48h --as shop_old shop_data  # the tasks keep running
-  skep volume restore --node rasp3 shop_data            # its home is lost
-
-In its place, the volumes that share a task with it come from the same snapshot. The data that they
-had becomes a kept copy.")]
-    #[command(mut_arg("yes", |it| it.help("Do not ask before the data is replaced")))]
-    Restore(moves::Restore),
-    /// List, use and remove the copies that moves, failovers, restores and losses have left
-    #[command(subcommand)]
-    Kept(kept::KeptCommand),
-    /// Turn a standby on this machine into plain files; this needs root, but no cluster
+    /// Turn a standby or a snapshot on this machine into plain files; needs root, but no cluster
     Export(ExportOptions),
     /// Set the standbys of a volume, or the node whose copy its tasks use
     #[command(after_help = "\
@@ -93,12 +78,11 @@ Examples:
   skep volume update --standby 1 --default     # all data of the cluster, also future data
   skep volume update --home rasp3 /srv/photos  # after you have moved the disk")]
     Update(Update),
-    /// Remove volumes with their data, standbys and kept copies, unless a service uses them
+    /// Remove volumes with their data, standbys and snapshots, unless a service uses them
     #[command(alias = "remove")]
-    #[command(mut_arg("yes", |it| it.help("Do not ask before a standby or a kept copy is given up")))]
+    #[command(mut_arg("yes", |it| it.help("Do not ask before snapshots or other copies are given up")))]
     Rm {
-        /// Only remove the copy on this node; a standby or a kept copy can be removed while
-        /// services run
+        /// Only remove the files on this node; unless it is the primary, services may keep running
         #[arg(long = "node", value_name = "NODE")]
         nodes: Vec<String>,
         /// Do not wait until the nodes have deleted the data
@@ -179,8 +163,6 @@ pub(super) async fn run(
         VolumeCommand::Inspect(given) => inspect(client, &given).await,
         VolumeCommand::Mv(given) => moves::move_volume(client, given).await,
         VolumeCommand::Failover(given) => moves::fail_over(client, given).await,
-        VolumeCommand::Restore(given) => moves::restore(client, given).await,
-        VolumeCommand::Kept(given) => kept::run(client, given).await,
         VolumeCommand::Export(given) => export(&given, local_node::require(node)?),
         VolumeCommand::Update(given) => update(client, given).await,
         VolumeCommand::Rm {
@@ -236,8 +218,11 @@ fn export(given: &ExportOptions, node: LocalNode) -> Result<(), CliError> {
     let exported = (node.export_standby)(given);
     let exported = exported.map_err(|it| CliError::Failed(format!("{it:#}")))?;
 
-    let time = rfc3339(exported.time);
-    out::note(&format!("They have all that was written before {time}."));
+    if let Some(time) = exported.time.map(rfc3339) {
+        out::note(&format!(
+            "They have everything that was written before {time}."
+        ));
+    }
     out::lines(exported.paths.iter().map(|it| it.display().to_string()))
 }
 
@@ -344,7 +329,7 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
     if let Err(client::Error::Unconfirmed { risks }) = &removed {
         out::warnings(risks);
         return Err(CliError::failed(
-            "nothing was pruned: first give these copies up with `skep volume kept rm`",
+            "nothing was pruned: first remove these snapshots with `skep snapshot rm`",
         ));
     }
     removed?;
@@ -354,7 +339,7 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
     out::lines(&names)
 }
 
-/// Prints the removed volumes of which a standby or a kept copy remains. Such a copy is only
+/// Prints the removed volumes of which a standby or a snapshot remains. Such a copy is only
 /// deleted as a whole, and may also have a volume that the user has not removed.
 async fn print_remaining_copies(client: &Client, removed: &[String]) -> Result<(), CliError> {
     for volume in client.volumes(&[]).await? {

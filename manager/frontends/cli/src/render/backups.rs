@@ -3,11 +3,11 @@
 use super::output::{Column, List};
 use common::formats::text::joined;
 use common::formats::units::display_bytes;
-use common::status::backup::{BackupStatus, SnapshotView};
+use common::status::backup::{BackupStatus, BackupView};
 use common::time::calendar::rfc3339;
 
-pub(crate) fn snapshots(snapshots: &[SnapshotView]) -> List {
-    let columns: &[Column<'_, SnapshotView>] = &[
+pub(crate) fn snapshots(snapshots: &[BackupView]) -> List {
+    let columns: &[Column<'_, BackupView>] = &[
         ("SNAPSHOT", "ID", &|it| format!("{:.8}", it.id).into()),
         ("TIME", "Time", &|it| rfc3339(it.time).into()),
         ("NODE", "Node", &|it| it.node_name.as_str().into()),
@@ -19,7 +19,7 @@ pub(crate) fn snapshots(snapshots: &[SnapshotView]) -> List {
     List::new(snapshots, columns)
 }
 
-fn content(snapshot: &SnapshotView) -> String {
+fn content(snapshot: &BackupView) -> String {
     if snapshot.volumes.is_empty() {
         return "cluster state".to_owned();
     }
@@ -42,12 +42,12 @@ pub(crate) fn settings(status: &BackupStatus) -> String {
 
 /// Describes the snapshots that were made since the status `before`.
 pub(crate) fn new_snapshots(before: &BackupStatus, after: &BackupStatus) -> Vec<String> {
-    let line = |it: &SnapshotView| {
+    let line = |it: &BackupView| {
         let size = display_bytes(it.size_bytes);
         format!("Saved {} ({size}) as {:.8}.", content(it), it.id)
     };
 
-    let is_new = |new: &&SnapshotView| before.snapshots.iter().all(|it| it.id != new.id);
+    let is_new = |new: &&BackupView| before.snapshots.iter().all(|it| it.id != new.id);
     after.snapshots.iter().filter(is_new).map(line).collect()
 }
 

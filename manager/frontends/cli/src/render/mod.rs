@@ -27,6 +27,7 @@ pub(super) mod schedule;
 pub(super) mod service_json;
 pub(super) mod service_page;
 pub(super) mod services;
+pub(super) mod snapshots;
 pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;

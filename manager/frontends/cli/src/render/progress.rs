@@ -55,7 +55,7 @@ pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
     lines
 }
 
-/// Returns what a step without services does, such as saving a restore point.
+/// Returns what a step without services does, such as taking a snapshot.
 pub(crate) fn step_lines(progress: &Progress) -> Vec<Line> {
     match progress {
         Progress::Progressing { reason } => vec![Line::without_detail(one_line(reason))],

@@ -70,7 +70,7 @@ pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
 
     format!(
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
-         can be deployed or moved until a majority of the managers is back."
+         can be deployed or moved until a majority of the managers is back. Standbys may not sync."
     )
 }
 

@@ -7,14 +7,8 @@ use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
 use client::volume_summary as summary;
 use common::NodeId;
-use common::formats::units::display_bytes;
 use common::status::VolumeLocation;
-use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
-    VolumeView,
-};
-use common::time::calendar::rfc3339;
-use common::volume::VolumeName;
+use common::status::volume::{CopyState, CopyView, HolderView, VolumeView};
 use serde_json::{Value, json};
 
 pub(crate) fn matches(volume: &VolumeView, filters: &[VolumeFilter]) -> bool {
@@ -107,49 +101,10 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     let name = &volume.name;
     let mut text = format!("{name} is on {} now.", summary::home(volume));
 
-    let mut kept = volume
-        .holders
-        .iter()
-        .filter(|it| it.role == HolderRole::KeptCopy && it.state != HolderState::Lost);
-    if let Some(holder) = kept.find(|it| Some(it.node) == former) {
-        text += &format!(
-            " {} keeps a copy: see `skep volume kept ls`.",
-            holder.node_name
-        );
+    if former.is_some() && !volume.snapshots.is_empty() {
+        text += " Its previous files are kept as a snapshot: see `skep snapshot ls`.";
     }
     text
-}
-
-pub(crate) fn kept_copies(copies: &[KeptCopyView]) -> List {
-    let node = |copy: &KeptCopyView| {
-        let remark = match copy.presence {
-            NodePresence::Up => "",
-            NodePresence::Down => " (down)",
-            NodePresence::Removed => " (removed)",
-        };
-        format!("{}{remark}", copy.node_name)
-    };
-
-    let columns: &[Column<'_, KeptCopyView>] = &[
-        ("ID", "ID", &|it| it.id.to_string().into()),
-        ("VOLUMES", "Volumes", &|it| {
-            Vec::from_iter(it.volumes.iter().map(VolumeName::as_str))
-                .join(", ")
-                .into()
-        }),
-        ("NODE", "Node", &|it| node(it).into()),
-        ("AS OF", "Time", &|it| {
-            it.time.map_or("unknown".to_owned(), rfc3339).into()
-        }),
-        ("SIZE", "Size", &|it| {
-            it.size_bytes
-                .map_or("N/A".to_owned(), |size| display_bytes(size).to_string())
-                .into()
-        }),
-        ("EXPIRES", "Expires", &|it| summary::expiry(it).into()),
-        ("REASON", "Reason", &|it| it.reason.as_str().into()),
-    ];
-    List::new(copies, columns)
 }
 
 pub(crate) fn restored(volume: &VolumeView) -> String {
@@ -197,6 +152,7 @@ pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
 mod tests {
     use super::*;
     use common::status::volume::NodePresence::{Down, Removed, Up};
+    use common::status::volume::{HolderRole, HolderState};
     use common::{Stamp, Timestamp, WallTime};
     use expect_test::expect;
     use std::collections::BTreeMap;

@@ -2,8 +2,7 @@
 
 use super::value::{Object, object};
 use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, KeptCopyView, NodePresence,
-    VolumeView,
+    CopyState, CopyView, HolderState, HolderView, NodePresence, SnapshotView, VolumeView,
 };
 use common::time::calendar::rfc3339;
 use common::volume::{VolumeKind, VolumeName};
@@ -14,7 +13,7 @@ pub const VOLUME_SCOPE: &str = "local";
 pub fn volume(volume: &VolumeView) -> Object {
     let holders: Vec<Object> = volume.holders.iter().map(holder).collect();
     let copies: Vec<Object> = volume.copies.iter().map(copy).collect();
-    let kept_copies: Vec<Object> = volume.kept_copies.iter().map(kept_copy).collect();
+    let snapshots: Vec<Object> = volume.snapshots.iter().map(snapshot).collect();
     let last_backup = volume.last_backup.map(|it| rfc3339(it.wall));
 
     object(&[
@@ -31,7 +30,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Size", &volume.size_bytes),
         ("StandbyPolicy", &volume.standby_policy),
         ("Copies", &copies),
-        ("KeptCopies", &kept_copies),
+        ("Snapshots", &snapshots),
         ("LastBackup", &last_backup),
         ("MoveFailure", &volume.move_failure),
     ])
@@ -60,15 +59,15 @@ fn copy(copy: &CopyView) -> Object {
     ])
 }
 
-fn kept_copy(copy: &KeptCopyView) -> Object {
+fn snapshot(copy: &SnapshotView) -> Object {
     object(&[
         ("ID", &copy.id.to_string()),
         ("Node", &copy.node_name),
         ("NodeDown", &Some(!copy.presence.is_up())),
         ("Time", &copy.time.map(rfc3339)),
         ("Size", &copy.size_bytes),
-        ("Reason", &copy.reason.as_str()),
-        ("ExpiresIn", &copy.expires_in),
+        ("Kind", &copy.kind),
+        ("Status", &copy.status.as_str()),
     ])
 }
 
@@ -97,7 +96,6 @@ pub fn volume_driver(volume: &VolumeView) -> &str {
 
 pub fn holder_state(holder: &HolderView) -> &'static str {
     match holder.state {
-        HolderState::Present if holder.role == HolderRole::KeptCopy => "kept copy",
         HolderState::Present => "present",
         HolderState::Leaving => "removing",
         HolderState::Lost => "lost",

@@ -1,11 +1,11 @@
-//! Where the data is: each volume's home, its standbys, its kept copies and its backups.
+//! Where the data is: each volume's home, its standbys, its snapshots and its backups.
 
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
-use super::{Sections, kept_copies, snapshots};
+use super::{Sections, backups, snapshots};
 use crate::actions::Action;
 use crate::session::Session;
-use client::{ErrorKind, volume_summary as summary};
+use client::volume_summary as summary;
 use common::formats::text::joined;
 use common::status::backup::BackupStatus;
 use common::status::volume::{CopyHealth, CopyView, VolumeAction, VolumeView};
@@ -17,12 +17,7 @@ pub(super) async fn sections(session: &Session) -> Sections {
     let client = &session.client;
     let volumes = client.volumes(&[]).await?;
 
-    let backups = match client.backup_status().await {
-        Ok(status) => Some(status),
-        // No repository is set up.
-        Err(error) if error.kind() == ErrorKind::Conflict => None,
-        Err(error) => return Err(error.into()),
-    };
+    let backups = client.backup_status_if_set_up().await?;
     let table = table(session, &volumes);
     let saved = backups.as_ref().map_or(&[][..], |it| &it.snapshots);
 
@@ -40,9 +35,9 @@ pub(super) async fn sections(session: &Session) -> Sections {
         html! {
             section #data { (table.unwrap_or_else(|| widgets::empty("No service has a volume."))) }
         },
-        kept_copies::section(session, &volumes),
+        snapshots::section(session, &volumes),
         self::backups(session, backups.as_ref()),
-        snapshots::section(session, &volumes, saved),
+        backups::section(session, &volumes, saved),
     ])
 }
 

@@ -1,76 +1,59 @@
-//! The snapshots of each volume, and their restore. The managers ask before they replace data.
+//! The snapshots on the nodes. The managers ask before they restore or remove one.
 
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX};
 use crate::actions::Action;
 use crate::session::Session;
+use client::volume_summary as summary;
 use common::formats::units::display_bytes;
-use common::status::backup::SnapshotView;
-use common::status::volume::VolumeView;
-use common::time::calendar::rfc3339;
+use common::status::volume::{SnapshotView, VolumeView};
 use maud::{Markup, html};
-use std::collections::BTreeMap;
 
-const HEADS: [&str; 3] = ["Volume", "Saved", ""];
+const HEADS: [&str; 6] = ["Snapshot of", "Node", "As of", "~Status", "Size>", ""];
 
-/// Renders a row for each saved volume, also for a removed one. The oldest snapshot is given first.
-pub(super) fn section(session: &Session, volumes: &[VolumeView], all: &[SnapshotView]) -> Markup {
-    let mut by_volume: BTreeMap<&str, Vec<&SnapshotView>> = BTreeMap::new();
-    for snapshot in all.iter().rev() {
-        for volume in &snapshot.volumes {
-            by_volume.entry(volume.as_str()).or_default().push(snapshot);
-        }
-    }
+pub(super) fn section(session: &Session, volumes: &[VolumeView]) -> Markup {
+    // The table of volumes shows the standbys.
+    let mut snapshots = summary::snapshots(volumes);
+    snapshots.retain(|it| it.kind != SnapshotView::OF_STANDBY);
+    snapshots.reverse();
 
-    let rows = html! {
-        @for (position, (name, snapshots)) in by_volume.iter().take(ROWS_MAX).enumerate() {
-            @let volume = volumes.iter().find(|it| it.name == *name);
-            @let restore = volume.and_then(|it| restore_button(it, snapshots));
-            tr.loose {
-                td.name { (name) }
-                td { (list(position, snapshots)) }
-                td { div.actions { @if let Some(it) = restore { (it.render(session)) } } }
-            }
-        }
-    };
+    let rows = html! { @for it in snapshots.iter().take(ROWS_MAX) { (row(session, it)) } };
     html! {
         section #snapshots {
-            @if !by_volume.is_empty() {
+            @if !snapshots.is_empty() {
                 h2 { "Snapshots" }
                 (widgets::table(&HEADS, &rows))
-                (widgets::more(by_volume.len(), ROWS_MAX))
+                (widgets::more(snapshots.len(), ROWS_MAX))
             }
         }
     }
 }
 
-/// Renders a folded list. Its ID keeps it open during live updates.
-fn list(position: usize, snapshots: &[&SnapshotView]) -> Markup {
+fn row(session: &Session, snapshot: &SnapshotView) -> Markup {
+    let is_down = !snapshot.presence.is_up();
+    let restorable = snapshot.volumes.first().filter(|_| snapshot.can_restore);
+    let restore = restorable
+        .map(|volume| Button::new(Action::RestoreSnapshot, volume, "Restore").value(snapshot.id));
+    let remove = Button::new(Action::RemoveSnapshot, snapshot.id, "Remove");
+
     html! {
-        details id={ "snapshots-" (position) } {
-            summary { (widgets::counted(snapshots.len(), "snapshot")) }
-            @for it in snapshots.iter().take(ROWS_MAX) {
-                p { (rfc3339(it.time)) " " span.muted { (display_bytes(it.size_bytes)) } }
+        tr.loose {
+            td {
+                @for volume in &snapshot.volumes { p.name { (volume) } }
+                p.muted.text { (snapshot.kind) }
             }
-            (widgets::more(snapshots.len(), ROWS_MAX))
-        }
-    }
-}
-
-fn restore_button(volume: &VolumeView, snapshots: &[&SnapshotView]) -> Option<Button> {
-    if volume.restore_nodes.is_empty() {
-        return None;
-    }
-
-    let choices = html! {
-        select name="snapshot" aria-label="Snapshot" {
-            @for it in snapshots.iter().take(ROWS_MAX) {
-                option value=(it.id) { (rfc3339(it.time)) }
+            td.bad[is_down] { (snapshot.node_name) @if is_down { " (down)" } }
+            td {
+                @if let Some(it) = snapshot.time { (widgets::time(it, "date")) } @else { "unknown" }
+            }
+            td.wide.muted { (snapshot.status) }
+            td.end.muted { @if let Some(it) = snapshot.size_bytes { (display_bytes(it)) } }
+            td {
+                div.actions {
+                    @if let Some(button) = restore { (button.render(session)) }
+                    @if snapshot.can_remove { (remove.render(session)) }
+                }
             }
         }
-        select name="node" aria-label="Node" {
-            @for it in &volume.restore_nodes { option value=(it) { "on " (it) } }
-        }
-    };
-    Some(Button::new(Action::Restore, &volume.name, "Restore").inputs(choices))
+    }
 }

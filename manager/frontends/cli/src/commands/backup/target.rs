@@ -165,8 +165,8 @@ async fn warn_about_newer_data(restic: &Restic) -> Result<(), CliError> {
 
         out::warning(&format!(
             "the repository has a newer snapshot of {volumes}, from {}. It is not restored, because \
-             it belongs to a restore point or an unfinished backup. To get its files, use `restic \
-             restore {:.8}`",
+             it is from before an upgrade, or from an unfinished backup. To get its files, use \
+             `restic restore {:.8}`",
             snapshot.time, snapshot.id
         ));
     }

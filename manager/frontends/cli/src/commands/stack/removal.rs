@@ -8,7 +8,9 @@ use client::{Client, POLL_INTERVAL};
 use common::command::{Command, Risks};
 use common::config::ConfigKind;
 use common::status::TaskView;
-use common::status::volume::{HolderRole, VolumeView};
+use common::status::volume::SnapshotView;
+use common::status::volume::VolumeView;
+use common::volume::snapshot::SnapshotKind;
 use common::{Name, ServiceId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -51,18 +53,18 @@ pub(super) async fn remove(
     wait(&client.silent(), &services, waiting).await
 }
 
-/// Once the stack is gone, nothing keeps Docker Compose or a backup script from the old copy.
+/// Once the stack is gone, Docker Compose would start without the data on a former primary.
 fn warning_for_moved_data(volume: &VolumeView) -> Option<String> {
-    let home = &volume.home()?.node_name;
-    let mut holders = volume.holders.iter();
-    let former = &holders
-        .find(|it| it.role == HolderRole::KeptCopy)?
-        .node_name;
+    let primary = &volume.home()?.node_name;
+    let is_left_behind = |it: &&SnapshotView| {
+        it.kind == SnapshotKind::FormerPrimary.as_str() && it.node_name != *primary
+    };
+    let former = &volume.snapshots.iter().find(is_left_behind)?.node_name;
 
     let name = &volume.name;
     Some(format!(
-        "the current data of {name} is on {home}, and {former} has an old copy. Before you use it \
-         there without skep, run `skep volume mv {name} {former}`"
+        "{name} has moved from {former} to {primary}. To use it on {former} without skep, first \
+         run `skep volume mv {name} {former}`"
     ))
 }
 

@@ -44,7 +44,7 @@ pub(super) async fn skip_restore_point(client: &Client, stack: &Name) -> Result<
     };
     client.execute(&command, Risks::Refuse).await?;
     out::line(&format!(
-        "The upgrade of {stack} goes on without a restore point"
+        "The upgrade of {stack} goes on without a snapshot"
     ))
 }
 

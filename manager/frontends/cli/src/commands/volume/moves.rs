@@ -1,4 +1,5 @@
-//! `skep volume mv`, `failover` and `restore`. The cluster does the work, and this only watches.
+//! `skep volume mv`, `volume failover` and `snapshot restore`. The cluster does the work, and this
+//! only watches.
 
 use crate::args::moment::Moment;
 use crate::commands::confirmation::ConfirmFlag;
@@ -11,7 +12,6 @@ use crate::terminal::out;
 use crate::terminal::progress::Screen;
 use clap::Args;
 use client::{Client, POLL_INTERVAL, UNAVAILABLE_LIMIT, Watched};
-use common::backup::BackupId;
 use common::command::{Command, Risks, VolumeRestore};
 use common::status::volume::VolumeView;
 use common::{Name, WallTime};
@@ -49,24 +49,23 @@ pub(in crate::commands) struct Failover {
 
 #[derive(Debug, Args)]
 pub(in crate::commands) struct Restore {
-    /// Use the newest snapshot that is not after this time, such as 48h or 2026-03-01T12:00:00Z
+    /// Use the newest backup that is not after this time, such as 48h or 2026-03-01T12:00:00Z
     #[arg(long, value_name = "TIME", conflicts_with = "snapshot")]
     at: Option<Moment>,
-    /// Use this snapshot, as listed by `skep backup ls`
-    #[arg(long, value_name = "ID")]
-    snapshot: Option<BackupId>,
     /// Create a new volume, and leave the existing one as it is
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<Name>,
-    /// Node that gets the data [default: the home of the volume]
+    /// Node that gets the data of a backup [default: the primary of the volume]
     #[arg(long)]
     node: Option<String>,
     #[command(flatten)]
     confirm: ConfirmFlag,
     #[command(flatten)]
     waiting: WaitFlags,
-    /// Name of the volume, or path of the bind mount, as listed by `skep backup ls`
+    /// Name of the volume, or path of the bind mount
     volume: String,
+    /// ID or ID prefix, as listed by `skep snapshot ls` [default: the newest backup]
+    snapshot: Option<String>,
 }
 
 pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliError> {
@@ -106,7 +105,7 @@ pub(super) async fn fail_over(client: &Client, given: Failover) -> Result<(), Cl
     follow_with_services(client, before, &given.waiting).await
 }
 
-pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliError> {
+pub(in crate::commands) async fn restore(client: &Client, given: Restore) -> Result<(), CliError> {
     // Lists round a time down to its second.
     let end_of_second = |moment: Moment| {
         let seconds = u64::try_from(moment.seconds(runtime::clock::wall()));
@@ -135,7 +134,7 @@ pub(super) async fn restore(client: &Client, given: Restore) -> Result<(), CliEr
 }
 
 /// Waits until earlier data is in the place of the volumes, and their services run with it.
-pub(super) async fn follow_restore(
+async fn follow_restore(
     client: &Client,
     names: &[String],
     waiting: &WaitFlags,

@@ -2,9 +2,9 @@
 
 use super::{session, text_of, volumes, world_after};
 use crate::Role;
-use crate::pages::{data, kept_copies, snapshots};
-use common::backup::Snapshot;
-use common::status::backup::SnapshotView;
+use crate::pages::{backups, data, snapshots};
+use common::backup::Backup;
+use common::status::backup::BackupView;
 use maud::html;
 
 const FAILED_OVER: &str = "STANDBY; down a; plan; failover data; INSTALLED";
@@ -14,7 +14,7 @@ fn page(commands: &str, role: Role) -> String {
     let session = session(role);
     let volumes = volumes(&world);
 
-    let describe = |snapshot: &Snapshot| SnapshotView {
+    let describe = |snapshot: &Backup| BackupView {
         id: snapshot.id.clone(),
         time: snapshot.time,
         volumes: snapshot.volumes.iter().cloned().collect(),
@@ -25,28 +25,24 @@ fn page(commands: &str, role: Role) -> String {
 
     text_of(&html! {
         (data::of_services(&session, &volumes))
-        (kept_copies::section(&session, &volumes))
-        (snapshots::section(&session, &volumes, &saved))
+        (snapshots::section(&session, &volumes))
+        (backups::section(&session, &volumes, &saved))
     })
 }
 
 #[test]
 fn the_buttons_follow_the_state() {
-    let copy_is_down = format!("{FAILED_OVER}; down a");
+    let snapshots_are_down = format!("{FAILED_OVER}; down a; down b");
 
     for (commands, shown, not_shown) in [
         ("plan", "[Add a standby]", "Snapshots"),
         ("down a", "no standby", "[Add a standby]"),
         ("STANDBY", "[Move]", "[Add a standby]"),
-        (FAILED_OVER, "[Use this copy] [Remove]", "(down)"),
-        (&copy_is_down, "Kept copies", "[Use this copy]"),
-        ("backup setup; BACK_UP", "on a  [Restore]", "Kept copies"),
+        (FAILED_OVER, "[Restore] [Remove]", "(down)"),
+        (&snapshots_are_down, "Snapshots", "[Restore]"),
+        ("backup setup; BACK_UP", "on a  [Restore]", "Snapshots"),
         ("backup setup; BACK_UP; down a", "on b  [Restore]", "on a  "),
-        (
-            "backup setup; BACK_UP; mv data b",
-            "1 snapshot",
-            "[Restore]",
-        ),
+        ("backup setup; BACK_UP; mv data b", "1 backup", "[Restore]"),
     ] {
         let text = page(commands, Role::Admin);
         assert!(

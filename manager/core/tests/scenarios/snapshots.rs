@@ -1,0 +1,258 @@
+//! Which snapshots are made, which expire, and when they prove that the live data is old.
+
+use crate::replications::{automatic, output_after};
+use crate::world::last_output;
+use crate::world::one_volume::MOVED;
+use expect_test::expect;
+
+/// The node `b` has the standby, and a daily snapshot of the data 1.
+const FIRST_DAY: &str = "standby data manual\nwork";
+const NEXT_DAY: &str = "write data\nadvance 25h\nwork";
+/// The data 1 expires as soon as `b` confirms that it has the snapshot of the third day.
+const THIRD_DAY_UNCONFIRMED: &str =
+    "write data\nadvance 25h\nwork\nwrite data\nadvance 25h\nb synced\nplan\nb synced\nplan";
+
+fn snapshots_after(commands: &[&str]) -> String {
+    output_after("", &format!("{}\nplan\nsnapshots", commands.join("\n")))
+}
+
+fn alarm_after(commands: &[&str]) -> String {
+    let commands = commands.join("\n");
+    output_after("", &format!("{commands}\nadvance 1m\nplan\nold-data"))
+}
+
+#[test]
+fn a_snapshot_expires_only_after_two_newer_ones() {
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, NEXT_DAY]),
+        "b: daily 1, Ancestor\nb: daily 2, Ancestor"
+    );
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, THIRD_DAY_UNCONFIRMED]),
+        "b: daily 1, Ancestor\nb: daily 2, Ancestor\nb: daily 3, Ancestor"
+    );
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, THIRD_DAY_UNCONFIRMED, "b synced"]),
+        "b: daily 2, Ancestor\nb: daily 3, Ancestor"
+    );
+}
+
+#[test]
+fn a_jump_of_the_wall_clock_changes_nothing() {
+    for jump in ["clock +9000h", "clock -10h"] {
+        let jumped = format!("write data\n{jump}\nwork");
+        assert_eq!(
+            snapshots_after(&[FIRST_DAY, NEXT_DAY, &jumped, &jumped]),
+            "b: daily 1, Ancestor\nb: daily 2, Ancestor"
+        );
+    }
+}
+
+#[test]
+fn nothing_expires_without_a_working_primary() {
+    for failure in ["down a", "engine-dies a", "a read-only data"] {
+        let later = "b synced\nplan\nadvance 9000h\nb synced";
+        let snapshots = snapshots_after(&[FIRST_DAY, THIRD_DAY_UNCONFIRMED, failure, later]);
+        assert!(snapshots.contains("daily 1"), "{failure}: {snapshots}");
+    }
+}
+
+#[test]
+fn data_that_does_not_change_gets_no_new_snapshot() {
+    let idle_day = "advance 25h\nwork";
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, NEXT_DAY, idle_day, idle_day, idle_day]),
+        "b: daily 1, Ancestor\nb: daily 2, Ancestor"
+    );
+}
+
+#[test]
+fn data_that_was_replaced_without_a_change_is_listed_once() {
+    let there_and_back = "mv data b\nwork\nmv data a\nwork";
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, there_and_back, there_and_back]),
+        "b: daily 1, Ancestor"
+    );
+}
+
+#[test]
+fn a_former_primary_moves_its_files_into_a_snapshot() {
+    assert_eq!(snapshots_after(&[MOVED]), "a: former primary ?, Pending");
+    assert_eq!(
+        snapshots_after(&[MOVED, "work"]),
+        "a: former primary 1, Ancestor"
+    );
+    assert_eq!(
+        output_after("", &format!("{MOVED}\nwork\ncopies")),
+        "data: home on b"
+    );
+}
+
+#[test]
+fn moves_do_not_push_out_the_daily_snapshots() {
+    let moves = "write data\nmv data b\nwork\nwrite data\nmv data a\nwork\n".repeat(3);
+    expect![[r#"
+        b: daily 1, Ancestor
+        a: former primary 6, Ancestor
+        b: former primary 7, Ancestor"#]]
+    .assert_eq(&snapshots_after(&[FIRST_DAY, &moves]));
+
+    let later = snapshots_after(&[FIRST_DAY, &moves, NEXT_DAY, NEXT_DAY]);
+    assert_eq!(later, "b: daily 8, Ancestor\nb: daily 9, Ancestor");
+}
+
+#[test]
+fn writes_that_a_failover_has_lost_stay() {
+    let failover = "write data\ndown a\nfailover data\nwork\nup a\nadvance 5s\nwork";
+    expect![[r#"
+        a: former primary 2, Diverged
+        a: daily 4, Ancestor
+        a: daily 5, Ancestor"#]]
+    .assert_eq(&snapshots_after(&[
+        FIRST_DAY, failover, NEXT_DAY, NEXT_DAY, NEXT_DAY,
+    ]));
+}
+
+#[test]
+fn snapshots_that_a_restore_has_undone_stay() {
+    let undone = [FIRST_DAY, NEXT_DAY, "restore-snapshot data 1\nwork"].join("\n");
+    expect![[r#"
+        b: daily 2, Diverged
+        a: daily 4, Ancestor
+        a: daily 5, Ancestor"#]]
+    .assert_eq(&snapshots_after(&[&undone, NEXT_DAY, NEXT_DAY, NEXT_DAY]));
+    assert_eq!(alarm_after(&[&undone]), "");
+}
+
+#[test]
+fn snapshots_that_an_old_image_lacks_do_not_replace_older_ones() {
+    let image = "a saves-image";
+    let old = "a old-image\nb synced";
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, image, THIRD_DAY_UNCONFIRMED, old]),
+        "b: daily 1, Ancestor\nb: daily 2, Diverged\nb: daily 3, Diverged"
+    );
+}
+
+#[test]
+fn a_snapshot_does_not_expire_while_it_is_restored() {
+    let restore = "restore-snapshot data 1\nplan\nb synced";
+    let snapshots = snapshots_after(&[FIRST_DAY, THIRD_DAY_UNCONFIRMED, restore]);
+    assert!(snapshots.contains("daily 1"), "{snapshots}");
+}
+
+#[test]
+fn the_snapshot_from_before_the_last_upgrade_never_expires() {
+    let upgrade =
+        |image| format!("write data\ndeploy a db replicas=1 volume=data image={image}\nwork");
+    let snapshots = last_output(&format!(
+        "node a
+         deploy a db replicas=1 volume=data
+         settle
+         node b
+         {FIRST_DAY}
+         {}
+         {}
+         {NEXT_DAY}
+         {NEXT_DAY}
+         {NEXT_DAY}
+         snapshots",
+        upgrade("db:2"),
+        upgrade("db:3"),
+    ));
+
+    assert_eq!(
+        snapshots,
+        "b: before upgrade 3, Ancestor\nb: daily 5, Ancestor\nb: daily 6, Ancestor"
+    );
+}
+
+#[test]
+fn a_full_disk_deletes_nothing_and_names_what_could_be_removed() {
+    let full = [FIRST_DAY, NEXT_DAY, "write data\nadvance 25h\nb full\nplan"].join("\n");
+    assert_eq!(
+        snapshots_after(&[&full]),
+        "b: daily 1, Ancestor\nb: daily 2, Ancestor"
+    );
+
+    let health = output_after("", &format!("{full}\nhealth"));
+    assert_eq!(health.matches("skep snapshot rm").count(), 2, "{health}");
+}
+
+#[test]
+fn a_restore_does_not_split_a_group() {
+    let grown = "update db volume=data,logs\nsettle\nvolumes a data logs\nwrite data\nwork";
+    let restore = |commands| {
+        let commands = format!("{FIRST_DAY}\n{grown}\n{commands}\nrestore-snapshot data 1");
+        output_after("", &commands)
+    };
+
+    assert_eq!(
+        restore("plan"),
+        "refuses: the snapshot lacks volume logs, so its service could not start on b: first run \
+         `skep volume mv logs b`"
+    );
+
+    let confirmed = restore("mv logs b\nwork");
+    assert!(
+        confirmed.contains("lacks volume logs, which stays"),
+        "{confirmed}"
+    );
+}
+
+#[test]
+fn an_ordinary_failover_and_a_recovery_raise_no_alarm() {
+    let failover = automatic("work\nwrite data\ndown a\nplan\nadvance 3m\nplan\nwork");
+    let back = "write data\nup a\nadvance 5s\nwork";
+
+    assert!(snapshots_after(&[&failover, back]).contains("Diverged"));
+    assert_eq!(alarm_after(&[&failover, back]), "");
+    assert_eq!(alarm_after(&[&failover, back, "recover\nwork"]), "");
+}
+
+#[test]
+fn an_old_image_stops_the_standby_until_the_user_decides() {
+    let old = [FIRST_DAY, "a saves-image", NEXT_DAY, "a old-image\nwork"].join("\n");
+
+    for meanwhile in ["plan", NEXT_DAY, "elect\nwork"] {
+        let alarm = alarm_after(&[&old, meanwhile]);
+        assert!(alarm.contains("that its standby on b has"), "{alarm}");
+    }
+    for decision in ["accept-loss data\nwork", "failover data\nwork"] {
+        assert_eq!(alarm_after(&[&old, decision]), "", "{decision}");
+    }
+
+    let accepted = snapshots_after(&[&old, "accept-loss data", NEXT_DAY, NEXT_DAY, NEXT_DAY]);
+    assert!(accepted.contains(" 2, Diverged"), "{accepted}");
+}
+
+#[test]
+fn an_image_with_the_same_data_raises_no_alarm() {
+    let same = "a saves-image\nwork\na old-image\nwork";
+    assert_eq!(alarm_after(&[FIRST_DAY, NEXT_DAY, same]), "");
+}
+
+#[test]
+fn a_state_from_before_a_move_raises_an_alarm_until_the_user_decides() {
+    // The former primary has not archived its files, or has started from an image that has them.
+    let recovered = format!("save-state\n{MOVED}\nwrite data\nrecover\nwork");
+
+    let alarm = alarm_after(&[&recovered]);
+    assert!(
+        alarm.contains("data on a lacks changes that snapshot"),
+        "{alarm}"
+    );
+
+    for decision in ["accept-loss data\nwork", "restore-snapshot data 2\nwork"] {
+        assert_eq!(alarm_after(&[&recovered, decision]), "", "{decision}");
+    }
+}
+
+#[test]
+fn a_state_from_before_a_move_lists_the_data_of_both_nodes() {
+    let recovered = format!("save-state\n{MOVED}\nwork\nwrite data\nrecover\nwork");
+    assert_eq!(
+        snapshots_after(&[&recovered]),
+        "a: former primary 1, Unknown\nb: former primary 2, Unknown"
+    );
+}
