@@ -161,13 +161,7 @@ impl State {
             }
             SnapshotChange::Remove(id) => {
                 let snapshot = self.snapshot(*id).cloned().ok_or(Conflict::Outdated)?;
-                snapshot
-                    .volumes
-                    .iter()
-                    .try_for_each(|it| self.check_not_moving(it))?;
-                if self.is_snapshot_in_use(*id) {
-                    return Err(Conflict::Outdated);
-                }
+                self.check_snapshot_removable(&snapshot)?;
                 self.store_snapshot(snapshot, SnapshotState::Removing);
             }
             SnapshotChange::Drop { id, base } => {
@@ -235,6 +229,21 @@ impl State {
         self.replications_mut()
             .snapshots
             .insert(snapshot.id, snapshot);
+    }
+
+    /// An operation may be waiting for disk space, so it only holds on to a snapshot that it
+    /// restores, and to one whose files may still be in the places of its volumes.
+    fn check_snapshot_removable(&self, snapshot: &Snapshot) -> Result<(), Conflict> {
+        if snapshot.content().is_some() && !self.is_snapshot_in_use(snapshot.id) {
+            return Ok(());
+        }
+
+        let mut volumes = snapshot.volumes.iter();
+        volumes.try_for_each(|it| self.check_not_moving(it))?;
+        if self.is_snapshot_in_use(snapshot.id) {
+            return Err(Conflict::Outdated);
+        }
+        Ok(())
     }
 
     fn request_snapshot(

@@ -196,7 +196,7 @@ impl State {
         &self.tables.replications.pending_drains
     }
 
-    /// Refuses other changes to the volume's primary, standbys and snapshots during an operation.
+    /// Refuses other changes to the volume's primary and standbys during an operation.
     pub(crate) fn check_not_moving(&self, volume: &VolumeName) -> Result<(), Conflict> {
         match self.operation_on(volume) {
             Some(_) => Err(Conflict::VolumeMoving(volume.clone())),

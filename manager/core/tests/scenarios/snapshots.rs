@@ -142,6 +142,27 @@ fn a_snapshot_does_not_expire_while_it_is_restored() {
 }
 
 #[test]
+fn a_user_can_make_room_for_a_failover_that_is_under_way() {
+    let failover = "down a\nfailover data\nplan";
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, NEXT_DAY, failover, "remove-snapshot 1"]),
+        "b: daily 2, Ancestor"
+    );
+}
+
+#[test]
+fn a_user_cannot_remove_a_snapshot_while_it_is_restored() {
+    let commands = [
+        FIRST_DAY,
+        NEXT_DAY,
+        "restore-snapshot data 1",
+        "remove-snapshot 1",
+    ];
+    let answer = output_after("", &commands.join("\n"));
+    assert!(answer.starts_with("refuses: "), "{answer}");
+}
+
+#[test]
 fn the_snapshot_from_before_the_last_upgrade_never_expires() {
     let upgrade =
         |image| format!("write data\ndeploy a db replicas=1 volume=data image={image}\nwork");

@@ -15,6 +15,7 @@
 //! a docker-run data        a container outside the cluster writes to the volume
 //! snapshots                prints the node, the kind, the data and the status of each
 //! restore-snapshot data 2  restores the first snapshot with this data
+//! remove-snapshot 2        removes it
 //! losses                   prints what the status says about lost writes
 //! old-data                 prints what it says about old data
 //! replications             prints the standbys and the operations
@@ -101,15 +102,13 @@ impl World {
             }
             [node, "docker-run", volume] => self.report_other_writer(node, volume),
             ["restore-snapshot", volume, data] => {
-                let data = data.parse().expect("a number");
-                let listed = status::snapshots(self.view());
-                let found = listed.iter().find(|it| it.size_bytes == Some(data));
                 self.restore(&VolumeRestore {
                     volume: (*volume).to_owned(),
-                    snapshot: Some(found.expect("a snapshot has it").id.to_string()),
+                    snapshot: Some(self.snapshot_with(data)),
                     ..VolumeRestore::default()
                 });
             }
+            ["remove-snapshot", data] => self.remove_snapshot(&self.snapshot_with(data)),
             ["standby-problems"] => self.show(&self.problems("standby")),
             ["losses"] => self.show(&self.problems("volume-writes-lost")),
             ["old-data"] => self.show(&self.problems("volume-old-data")),
@@ -131,6 +130,26 @@ impl World {
             }
             Err(refusal) => self.show(&[format!("refuses: {refusal}")]),
         }
+    }
+
+    fn remove_snapshot(&mut self, id: &str) {
+        let mut unused = common::IdGen::from_seed(2);
+        let draft = Draft::new(&self.state, &self.reported, self.stamp(), &mut unused);
+
+        match snapshots::remove(&draft, id) {
+            Ok(proposal) => {
+                self.commit(proposal.changes);
+            }
+            Err(refusal) => self.show(&[format!("refuses: {refusal}")]),
+        }
+    }
+
+    /// Returns the ID of the first snapshot with this data.
+    fn snapshot_with(&self, data: &str) -> String {
+        let data = data.parse().expect("a number");
+        let listed = status::snapshots(self.view());
+        let found = listed.iter().find(|it| it.size_bytes == Some(data));
+        found.expect("a snapshot has it").id.to_string()
     }
 
     fn set_standby_policy(&mut self, volume: &str, setting: &str) {
