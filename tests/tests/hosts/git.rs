@@ -328,10 +328,10 @@ fn a_commit_gives_up_no_anonymous_volume() {
     lab.load_image(&testbox("box:2").volume("/rows/2").archive());
     let moved = "services: {db: {image: box:2, command: sleep}}";
     push(host, &format!("echo '{moved}' >stacks/shop/compose.yml"));
-    assert_refused(&lab, "declares a volume at /rows/2 instead");
+    assert_refused(&lab, "would start with a new volume at /rows/2");
     let update = skep(&lab, "service update --image box:2 shop_db").refused();
-    assert!(update.contains("at /rows/2 instead"), "{update}");
+    assert!(update.contains("new volume at /rows/2"), "{update}");
 
     push(host, "sed -i s/db/postgres/ stacks/shop/compose.yml");
-    assert_refused(&lab, "anonymous volume at /rows is left behind");
+    assert_refused(&lab, "would start with an empty volume at /rows");
 }
