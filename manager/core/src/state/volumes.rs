@@ -53,9 +53,13 @@ impl State {
     }
 
     /// Whether files that the node has under the volume's name would be unknown, and of no use.
+    /// If the primary was removed, they may be the live data: its machine can join again.
     pub(crate) fn is_stray_on(&self, node: NodeId, name: &VolumeName) -> bool {
+        let has_primary = self.home(name).is_some_and(|it| self.node(it).is_some());
+
         self.volume(name).is_some_and(|volume| {
-            !volume.holders.contains_key(&node)
+            has_primary
+                && !volume.holders.contains_key(&node)
                 && self.operation_on(name).is_none()
                 && self.is_unused_beside_home(volume, node)
         })
