@@ -101,7 +101,7 @@ pub fn start(
         engine: engine.health.clone(),
         is_removed: channels.is_removed.subscribe(),
         offline: channels.offline.subscribe(),
-        home: channels.home.clone(),
+        primary: channels.primary.clone(),
         handed_over: Arc::default(),
         last_sync: subsystems.as_ref().map(|it| it.replications.last_sync()),
         stops,
@@ -360,7 +360,7 @@ impl Agent {
                 let inputs = offline.poll(&self.worker, &mut self.executor.configs);
 
                 // A shutdown stops the writers on purpose.
-                if self.channels.home.borrow().is_shutting_down {
+                if self.channels.primary.borrow().is_shutting_down {
                     return;
                 }
                 for input in inputs {

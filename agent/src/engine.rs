@@ -185,7 +185,7 @@ pub trait ContainerEngine: Debug + Send + Sync + 'static {
 
     async fn images(&self) -> EngineResult<Vec<NodeImage>>;
 
-    /// Returns all volumes of the driver `local`, without the anonymous ones that have no home.
+    /// Returns all volumes of the driver `local`, without the anonymous ones that have no primary.
     async fn volumes(&self) -> EngineResult<NamedVolumes>;
 
     /// Succeeds if the volume does not exist.

@@ -29,8 +29,8 @@ use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
 use common::volume::VolumeName;
-use common::volume::home_report::HomeReport;
 use common::volume::lineage::Lineage;
+use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::ReplicationReports;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationReport};
 use common::volume::snapshot::SnapshotContent;
@@ -115,13 +115,13 @@ impl Replications {
         scope: Scope,
         context: Context,
         reports: watch::Sender<Reports>,
-        home: watch::Sender<HomeReport>,
+        primary: watch::Sender<PrimaryReport>,
     ) -> Replications {
         let scans = context.inventory.report(reports.clone());
         scope.spawn_until_cancelled("inventory", OnFailure::Log, scans);
 
         let to_send = watch::Sender::default();
-        let checks = disks::report(context.clone(), to_send.subscribe(), home);
+        let checks = disks::report(context.clone(), to_send.subscribe(), primary);
         scope.spawn_until_cancelled("disks", OnFailure::Log, checks);
 
         Replications {

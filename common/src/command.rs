@@ -146,7 +146,7 @@ pub enum Command {
         volume: NewVolume,
     },
     /// Changes the node whose copy the tasks use. It copies no data.
-    SetVolumeHome {
+    SetVolumePrimary {
         volume: String,
         node: String,
     },

@@ -85,7 +85,7 @@ pub struct TaskView {
     pub lacks_image: bool,
     /// The node to which the task is tied, and by what, as in `rasp2 (volume shop_data)`. It is
     /// often empty.
-    pub home: String,
+    pub primary: String,
 }
 
 /// Where the data of a service's mount is, and what that means for its tasks.
@@ -93,8 +93,8 @@ pub struct TaskView {
 pub struct VolumeLocation {
     /// The kind and the name, such as `volume shop_data` or `bind mount /srv/pg`.
     pub volume: String,
-    /// The name of the home node. It is empty if the volume has no home, or none yet.
-    pub home: String,
+    /// The name of the primary node. It is empty if the volume has no primary, or none yet.
+    pub primary: String,
     pub explanation: String,
 }
 

@@ -4,10 +4,10 @@
 //! Devices belong to a node in the same way, so they are recorded as volumes too.
 
 pub mod anonymous;
-pub mod home_report;
 pub mod lineage;
 mod paths;
 pub mod placement;
+pub mod primary_report;
 pub mod replication;
 pub mod snapshot;
 pub mod standby;
@@ -45,7 +45,7 @@ const LOCAL_PLUGINS: &[&str] = &["bindfs", "btrfs", "local-persist", "loopback",
 string_enum! {
     /// Where the tasks that mount a volume may run.
     pub enum VolumePolicy {
-        /// All tasks run only on the volume's home.
+        /// All tasks run only on the volume's primary.
         Strict = "strict",
         /// The tasks run on any node, and each node has its own data, such as a cache.
         None = "none",
@@ -127,14 +127,14 @@ pub struct Volume {
     pub created: Stamp,
     /// Where the data is. Once a task may have written there, only a user's command or a failover
     /// changes it.
-    pub home: Option<Home>,
+    pub primary: Option<Primary>,
     /// The services that keep their data in it, each with the path in its containers. They stay
     /// listed after they were removed, so that they find it again.
     pub owners: BTreeMap<Name, String>,
     /// It is a host path that one service reads and none writes, such as a media library.
     #[serde(default)]
     pub is_input: bool,
-    /// The home and all other nodes with a volume of this name.
+    /// The primary and all other nodes with a volume of this name.
     pub holders: BTreeMap<NodeId, VolumeHolder>,
     /// The policy from `skep volume update`. That of a service overrides it.
     pub standby: Option<StandbyPolicy>,
@@ -151,7 +151,7 @@ pub struct Volume {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWrites {
     /// The name of the node that has taken the writes.
-    pub former_home: String,
+    pub former_primary: String,
     /// The time of the standby's last sync.
     pub after: Option<WallTime>,
     pub failed_over_at: WallTime,
@@ -170,14 +170,14 @@ pub struct VolumeOptions {
 
 /// The node on which the data of a volume is in use, and why it is that node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Home {
+pub struct Primary {
     pub node: NodeId,
-    pub reason: HomeReason,
+    pub reason: PrimaryReason,
 }
 
 string_enum! {
-    /// How a volume got its home. The text follows the node's name.
-    pub enum HomeReason {
+    /// How a volume got its primary. The text follows the node's name.
+    pub enum PrimaryReason {
         FirstTask = "where its first task was placed",
         ExistingData = "where it existed before its first task",
         RelativePath = "where the Compose file with the relative path was deployed",
@@ -235,7 +235,7 @@ pub enum VolumeHolderPhase {
     /// A task is going to create it, or may have done so without a report yet.
     Expected,
     /// The node has had it. If the node does not have it now, data is missing.
-    Kept,
+    Present,
     /// A user removed the volume, and the node has yet to delete it.
     Leaving,
 }
@@ -255,7 +255,7 @@ impl Volume {
             name,
             options,
             created,
-            home: None,
+            primary: None,
             owners: BTreeMap::new(),
             is_input: false,
             holders: BTreeMap::new(),
@@ -272,8 +272,8 @@ impl Volume {
         self.name.kind() != VolumeKind::Device && !self.is_input
     }
 
-    pub fn home_node(&self) -> Option<NodeId> {
-        self.home.map(|it| it.node)
+    pub fn primary_node(&self) -> Option<NodeId> {
+        self.primary.map(|it| it.node)
     }
 
     pub fn phase_on(&self, node: NodeId) -> Option<VolumeHolderPhase> {

@@ -6,7 +6,7 @@ use crate::{HOSTS, MANAGERS, below};
 use anyhow::ensure;
 use common::IdGen;
 use tests::cluster::{rows, running, text};
-use tests::counters::{self, FILE, SHARED, STACK, WITH_HOME};
+use tests::counters::{self, FILE, SHARED, STACK, WITH_PRIMARY};
 use tests::hosts::{Host, Lab};
 use tests::images::Image;
 
@@ -121,7 +121,7 @@ impl Data {
         run(host, &line);
     }
 
-    /// The last host is often drained, which would stop the tasks with a home there.
+    /// The last host is often drained, which would stop the tasks with a primary there.
     fn deployment(&self) -> String {
         let variables = format!(
             "REVISION={} CONSTRAINT=node.hostname!=rasp{HOSTS}",
@@ -151,7 +151,7 @@ impl Data {
 
     fn all_run(&self, manager: &Host) -> anyhow::Result<()> {
         let why = || manager.skep(&["why"]).stdout;
-        for (service, replicas) in WITH_HOME.into_iter().chain([(SHARED, 1), (BANK, 1)]) {
+        for (service, replicas) in WITH_PRIMARY.into_iter().chain([(SHARED, 1), (BANK, 1)]) {
             ensure!(
                 running(manager, service).len() == replicas,
                 "{service} is down:\n{}",

@@ -18,12 +18,12 @@ pub(crate) struct Ledgers<'a> {
     protected_until: WallTime,
     /// The number of runs of the ledger that fails over, when the round began.
     checked_runs: usize,
-    last_home: Option<usize>,
+    last_primary: Option<usize>,
 }
 
 impl<'a> Ledgers<'a> {
     pub(crate) fn deploy(lab: &'a Lab) -> Ledgers<'a> {
-        // The last host is often drained, which would stop the tasks with a home there.
+        // The last host is often drained, which would stop the tasks with a primary there.
         let constraint = format!("node.hostname != rasp{HOSTS}");
         let settings = |standby| Settings {
             standby,
@@ -38,13 +38,13 @@ impl<'a> Ledgers<'a> {
             failing_over: Ledger::deploy(lab, "failover", settings(automatic)),
             protected_until: WallTime::default(),
             checked_runs: 0,
-            last_home: None,
+            last_primary: None,
         }
     }
 
-    /// The home of the ledger that fails over.
+    /// The primary of the ledger that fails over.
     pub(crate) fn host_at_risk(&self) -> Option<usize> {
-        self.failing_over.home().map(|it| it.index())
+        self.failing_over.primary().map(|it| it.index())
     }
 
     /// Starts a move, during which the faults begin. skep may refuse it.
@@ -80,8 +80,9 @@ impl<'a> Ledgers<'a> {
             assert!(first.time >= stated, "{first:?} is older than {stated:?}");
         }
 
-        let home = self.host_at_risk();
-        if std::mem::replace(&mut self.last_home, home).is_some_and(|it| Some(it) != home) {
+        let primary = self.host_at_risk();
+        if std::mem::replace(&mut self.last_primary, primary).is_some_and(|it| Some(it) != primary)
+        {
             eprintln!(
                 "  a volume has failed over, and lost {} commits",
                 lost.len()

@@ -1,8 +1,8 @@
 //! Cuts the power of each node at each step of a move, a sync and a failover, and fills its disk.
 //!
 //! Unlike the random rounds, these cases hold a step until the fault has happened: with a slow
-//! network, a task that stops slowly, or a frozen engine. The hosts have cards, so a power cut drops
-//! what is not synced. After each case, the ledger must run, and have each commit that it has
+//! network, a task that stops slowly, or a frozen engine. The hosts have cards, so a power cut
+//! drops what is not synced. After each case, the ledger must run, and have each commit that it has
 //! confirmed. Only a failover may lose commits, and only those after the time that skep has stated.
 
 use common::WallTime;
@@ -118,7 +118,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// A failover by hand waits only for a task that is at-most-one. Any other task would go on at
-    /// its former home, and the step `Fencing` would be over at once.
+    /// its former primary, and the step `Fencing` would be over at once.
     fn make_failovers_wait(&self) {
         let update = format!("service update -q --at-most-one {}", self.ledger.service());
         skep(self.lab, &update).ok();
@@ -131,7 +131,7 @@ impl<'a> Cluster<'a> {
         skep(self.lab, &update).ok();
         self.wait_until_calm();
 
-        let source = self.ledger.home().expect("the volume has a home");
+        let source = self.ledger.primary().expect("the volume has a primary");
         Before {
             source,
             target: self.lab.host(2 + 3 - source.index()),
@@ -144,7 +144,7 @@ impl<'a> Cluster<'a> {
         lab.wait_for("all nodes are ready", WAIT_LIMIT, || {
             ready(lab.host(1)) == HOSTS
         });
-        lab.wait_for("the home no longer changes", 3 * WAIT_LIMIT, || {
+        lab.wait_for("the primary no longer changes", 3 * WAIT_LIMIT, || {
             self.activity().is_none()
         });
 
@@ -165,10 +165,10 @@ impl<'a> Cluster<'a> {
             assert!(is_stated, "{first:?} is lost, and skep stated {stated:?}");
         }
 
-        let home = self.ledger.home().expect("the volume has a home");
-        let ballast = self.in_volume(home, "[ ! -e ballast ] || stat -c %s ballast");
+        let primary = self.ledger.primary().expect("the volume has a primary");
+        let ballast = self.in_volume(primary, "[ ! -e ballast ] || stat -c %s ballast");
         assert_matches!(&*ballast, "" | "12582912", "{ballast} bytes");
-        eprintln!("  on {}; {} commits lost", home.name(), lost.len());
+        eprintln!("  on {}; {} commits lost", primary.name(), lost.len());
     }
 
     /// Returns the time that skep has stated, if the step belongs to a failover.

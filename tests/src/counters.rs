@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 pub const STACK: &str = "data";
 pub const FILE: &str = "/root/data.yml";
-/// The services whose tasks have a home, with their numbers of replicas.
-pub const WITH_HOME: [(&str, usize); 4] = [
+/// The services whose tasks have a primary, with their numbers of replicas.
+pub const WITH_PRIMARY: [(&str, usize); 4] = [
     ("data_named", 1),
     ("data_slots", 2),
     ("data_absolute", 1),
@@ -49,7 +49,7 @@ volumes:
 /// Writes the Compose file on each of these hosts, at the same path.
 pub fn prepare<'a>(lab: &Lab, hosts: impl IntoIterator<Item = &'a Host>) {
     std::fs::create_dir_all(reports(lab)).expect("the lab's folder is writable");
-    for (service, _) in WITH_HOME.into_iter().chain([(SHARED, 1)]) {
+    for (service, _) in WITH_PRIMARY.into_iter().chain([(SHARED, 1)]) {
         for slot in 1..=2 {
             std::fs::write(report(lab, service, slot), "").expect("the folder is writable");
         }
@@ -68,7 +68,7 @@ pub fn report(lab: &Lab, service: &str, slot: usize) -> PathBuf {
 
 /// How often each counter has started. Fails if one has lost its count, or had a second writer.
 pub fn starts(lab: &Lab) -> anyhow::Result<Vec<usize>> {
-    let services = WITH_HOME.into_iter().chain([(SHARED, 1)]);
+    let services = WITH_PRIMARY.into_iter().chain([(SHARED, 1)]);
     let slots =
         services.flat_map(|(service, replicas)| (1..=replicas).map(move |it| (service, it)));
     slots

@@ -212,11 +212,11 @@ impl<'a> Ledger<'a> {
         all[0].clone()
     }
 
-    pub fn home(&self) -> Option<&'a Host> {
+    pub fn primary(&self) -> Option<&'a Host> {
         let volume = self.inspect();
         let mut holders = volume["Holders"].as_array()?.iter();
-        let home = text(holders.find(|it| it["Home"] == true)?, "Node");
-        self.lab.hosts().find(|it| it.name() == home)
+        let primary = text(holders.find(|it| it["Primary"] == true)?, "Node");
+        self.lab.hosts().find(|it| it.name() == primary)
     }
 
     /// Returns the first copy with this `State`.

@@ -1,8 +1,8 @@
 //! Data from another node is not trusted: no mount may lead out of it.
 //!
 //! A task mounts `/srv/app`, and also `/srv/app/public`. A hostile worker replaces `public` by a
-//! symlink to `/var/lib/skep`. After a failover, Docker would follow that on the new home, and the
-//! task would serve the keys of a manager.
+//! symlink to `/var/lib/skep`. After a failover, Docker would follow that on the new primary, and
+//! the task would serve the keys of a manager.
 //!
 //! Symlinks as such are harmless, because a container resolves them within its own root. Only those
 //! on the way to the source of a mount count.

@@ -4,7 +4,7 @@ use crate::membership::Membership;
 use crate::network::Networks;
 use crate::replication::LastSync;
 use crate::{agent::session::Disconnect, waiting::send_and_wait};
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 pub use proto::v1::disconnect::Reason as DisconnectReason;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct AgentHandle {
     pub is_removed: watch::Receiver<bool>,
     /// It is `Some` while the node has no leader, and keeps its tasks running by itself.
     pub(crate) offline: watch::Receiver<Option<proto::v1::OfflineStatus>>,
-    pub(super) home: watch::Sender<HomeReport>,
+    pub(super) primary: watch::Sender<PrimaryReport>,
     pub(super) handed_over: Arc<Notify>,
     /// A fake engine has no volumes to sync.
     pub(super) last_sync: Option<LastSync>,
@@ -37,7 +37,7 @@ impl AgentHandle {
     /// Announces the shutdown of the machine, and waits while the leader moves its data with
     /// `failover: auto` to the standbys.
     pub(crate) async fn hand_over_volumes(&self, limit: Duration) {
-        self.home.send_modify(|it| it.is_shutting_down = true);
+        self.primary.send_modify(|it| it.is_shutting_down = true);
 
         if !self
             .last_sync

@@ -84,10 +84,10 @@ impl Offline {
             from_leader: None,
             lease_version: Version::default(),
         });
-        let home = channels.home.clone();
+        let primary = channels.primary.clone();
         let save = store
             .clone()
-            .save_changes(snapshot.subscribe(), networks.watch_map(), home);
+            .save_changes(snapshot.subscribe(), networks.watch_map(), primary);
         scope.spawn_until_cancelled("offline store", OnFailure::Log, save);
 
         Offline {

@@ -19,7 +19,7 @@ use common::network::report::NetworkReport;
 use common::node::load::ScalingMetrics;
 use common::node::overload::Overload;
 use common::node::{CLONE_HELLO_PERIOD, NodeKind, Role};
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::ReplicationOrder;
 use common::volume::writers::RunningWriter;
 use common::{
@@ -130,7 +130,7 @@ pub(crate) struct Session {
     other_writers: watch::Receiver<Vec<RunningWriter>>,
     network: watch::Receiver<NetworkReport>,
     replications: watch::Receiver<replication::Reports>,
-    home: watch::Receiver<HomeReport>,
+    primary: watch::Receiver<PrimaryReport>,
     answers: mpsc::Receiver<v1::SessionAnswer>,
     /// The paths that the leader asks for, and what this node has there.
     inspected_paths: watch::Sender<BTreeSet<String>>,
@@ -175,7 +175,7 @@ pub(crate) struct NodeReports {
     pub(crate) traffic: watch::Receiver<TrafficReport>,
     pub(crate) network: watch::Receiver<NetworkReport>,
     pub(crate) replications: watch::Receiver<replication::Reports>,
-    pub(crate) home: watch::Receiver<HomeReport>,
+    pub(crate) primary: watch::Receiver<PrimaryReport>,
 }
 
 pub(crate) fn start(
@@ -223,7 +223,7 @@ pub(crate) fn start(
         other_writers: engine.other_writers.clone(),
         network: node_reports.network,
         replications: node_reports.replications,
-        home: node_reports.home,
+        primary: node_reports.primary,
         answers: received_answers,
         inspected_paths,
         path_states,

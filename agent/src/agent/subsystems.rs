@@ -148,7 +148,7 @@ fn start_replications(wiring: &Wiring<'_>, docker: &Docker, peers: &Peers) -> Re
     replication::thaw_after_crash(&config.run_dir);
 
     let tasks = channels.sampled.subscribe();
-    let checks = replication::stale_mounts::report(docker.clone(), tasks, channels.home.clone());
+    let checks = replication::stale_mounts::report(docker.clone(), tasks, channels.primary.clone());
     scope.spawn_until_cancelled("stale mounts", OnFailure::Log, checks);
 
     let context = replication::Context {
@@ -159,7 +159,7 @@ fn start_replications(wiring: &Wiring<'_>, docker: &Docker, peers: &Peers) -> Re
         run_dir: config.run_dir.clone(),
     };
     let reports = channels.replications.clone();
-    Replications::new(scope.clone(), context, reports, channels.home.clone())
+    Replications::new(scope.clone(), context, reports, channels.primary.clone())
 }
 
 fn start_images(wiring: &Wiring<'_>, docker: &Docker, peers: &Peers) -> Images {

@@ -9,7 +9,7 @@ use crate::network::Networks;
 use crate::replication;
 use crate::usage::sampler::Targets;
 use common::network::report::NetworkReport;
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use proto::v1;
 use runtime::supervisor::Scope;
 use runtime::tls::Credentials;
@@ -36,7 +36,7 @@ pub(super) struct Channels {
     pub(super) loads: watch::Sender<v1::Loads>,
     pub(super) network: watch::Sender<NetworkReport>,
     pub(super) replications: watch::Sender<replication::Reports>,
-    pub(super) home: watch::Sender<HomeReport>,
+    pub(super) primary: watch::Sender<PrimaryReport>,
     pub(super) offline: watch::Sender<Option<v1::OfflineStatus>>,
 }
 
@@ -49,7 +49,7 @@ impl Channels {
             loads: watch::Sender::default(),
             network: watch::Sender::default(),
             replications: watch::Sender::default(),
-            home: watch::Sender::default(),
+            primary: watch::Sender::default(),
             offline: watch::Sender::default(),
         }
     }
@@ -61,7 +61,7 @@ impl Channels {
             traffic: networks.traffic.subscribe(),
             network: self.network.subscribe(),
             replications: self.replications.subscribe(),
-            home: self.home.subscribe(),
+            primary: self.primary.subscribe(),
         }
     }
 }

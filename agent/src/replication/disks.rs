@@ -4,7 +4,7 @@
 use super::source::{SourceError, is_replaced, locate};
 use super::{Context, Orders, on_host_thread, unmount_order};
 use common::volume::VolumeName;
-use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::primary_report::{DiskFailure, PrimaryReport};
 use common::volume::replication::ReplicatedVolume;
 use rustix::fs::{Access, Mode, OFlags};
 use rustix::io::Errno;
@@ -15,8 +15,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The period on the home of volumes with standbys, where a failure can lead to a failover.
-const CHECK_HOME_EVERY: Duration = Duration::from_secs(5);
+/// The period on the primary of volumes with standbys, where a failure can lead to a failover.
+const CHECK_PRIMARY_EVERY: Duration = Duration::from_secs(5);
 /// The period on other nodes, where a failure is only reported.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 
@@ -35,7 +35,7 @@ struct Disks {
 pub(super) async fn report(
     context: Context,
     mut orders: watch::Receiver<Orders>,
-    home: watch::Sender<HomeReport>,
+    primary: watch::Sender<PrimaryReport>,
 ) {
     let mut disks = Disks {
         context,
@@ -59,7 +59,7 @@ pub(super) async fn report(
         }
         let system_disk = disks.check_system().await;
 
-        home.send_if_modified(|report| {
+        primary.send_if_modified(|report| {
             let is_news =
                 report.failed_volumes != failed_volumes || report.system_disk != system_disk;
             report.failed_volumes = failed_volumes;
@@ -70,7 +70,7 @@ pub(super) async fn report(
         let period = if volumes.is_empty() {
             CHECK_EVERY
         } else {
-            CHECK_HOME_EVERY
+            CHECK_PRIMARY_EVERY
         };
         tokio::select! {
             Ok(()) = orders.changed() => disks.paths.clear(),

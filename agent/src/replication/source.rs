@@ -53,11 +53,11 @@ type ToTarget = mpsc::Sender<Result<v1::FromVolumeSource, Status>>;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
-    #[error("the home has no order for this copy (check that it reaches the managers)")]
+    #[error("the primary has no order for this copy (check that it reaches the managers)")]
     NoOrder,
-    #[error("the home has no {}", .0.describe())]
+    #[error("the primary has no {}", .0.describe())]
     Missing(VolumeName),
-    #[error("the home has no disk at {} (mount its disk)", .0.display())]
+    #[error("the primary has no disk at {} (mount its disk)", .0.display())]
     NoDisk(PathBuf),
     #[error(
         "{container} writes to another folder than the one that is now at {}, such as after a disk \
@@ -69,9 +69,9 @@ pub(super) enum SourceError {
     Relocated,
     #[error("the container {0} still writes to the data (stop it)")]
     OtherWriter(String),
-    #[error("on the home, {0}")]
+    #[error("on the primary, {0}")]
     Engine(#[from] EngineError),
-    #[error("the process that reads the data on the home has failed: {0}")]
+    #[error("the process that reads the data on the primary has failed: {0}")]
     Process(#[from] io::Error),
     #[error("the other node has ended the connection, or does not follow the protocol")]
     Target,

@@ -9,7 +9,7 @@ use crate::engine::docker::{Docker, FreeSpace, RunningMount};
 use crate::usage::sampler::Targets;
 use common::TaskId;
 use common::node::load::is_disk_almost_full;
-use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::primary_report::{DiskFailure, PrimaryReport};
 use common::volume::writers::data_paths;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 pub(crate) async fn report(
     docker: Docker,
     mut targets: watch::Receiver<Targets>,
-    home: watch::Sender<HomeReport>,
+    primary: watch::Sender<PrimaryReport>,
 ) {
     loop {
         let mut tasks_by_container = BTreeMap::new();
@@ -32,7 +32,7 @@ pub(crate) async fn report(
         }
 
         if paths.is_empty() {
-            publish(&home, BTreeMap::new(), None);
+            publish(&primary, BTreeMap::new(), None);
             if targets.changed().await.is_err() {
                 return;
             }
@@ -47,7 +47,11 @@ pub(crate) async fn report(
 
         loop {
             let stale = find_stale(&mounts, &tasks_by_container).await;
-            publish(&home, stale, find_full(&mounts, &tasks_by_container).await);
+            publish(
+                &primary,
+                stale,
+                find_full(&mounts, &tasks_by_container).await,
+            );
 
             tokio::time::sleep(CHECK_EVERY).await;
             if targets.has_changed().unwrap_or(false) {
@@ -100,11 +104,11 @@ async fn is_stale(mount: RunningMount) -> bool {
 }
 
 fn publish(
-    home: &watch::Sender<HomeReport>,
+    primary: &watch::Sender<PrimaryReport>,
     stale: BTreeMap<TaskId, String>,
     full: Option<String>,
 ) {
-    home.send_if_modified(|report| {
+    primary.send_if_modified(|report| {
         let is_news = report.stale_mounts != stale || report.path_on_full_disk != full;
         report.stale_mounts = stale;
         report.path_on_full_disk = full;

@@ -18,7 +18,7 @@ use agent_core::replication::{self};
 use common::formats::units::display_bytes;
 use common::time::backoff::doubled;
 use common::volume::VolumeName;
-use common::volume::home_report::DiskFailure;
+use common::volume::primary_report::DiskFailure;
 use common::volume::replication::{
     CopyProgress, ReplicationFailure, ReplicationOrder, ReplicationWork, SyncTime,
 };
@@ -78,7 +78,7 @@ enum TargetError {
     Missing(VolumeName),
     #[error("the copy is {0} (check the disk of its node)")]
     FailedDisk(DiskFailure),
-    #[error("cannot reach the home: {0}")]
+    #[error("cannot reach the primary: {0}")]
     Unreachable(String),
     #[error(transparent)]
     Replica(#[from] ReplicaError),
@@ -343,7 +343,7 @@ impl Target {
         self.check_mounted(order).await?;
         self.storage.check_places(order).await?;
 
-        // The home may have restarted while the link was idle.
+        // The primary may have restarted while the link was idle.
         if self.link.as_ref().is_some_and(Link::has_ended) {
             self.close_link().await;
         }

@@ -146,7 +146,7 @@ pub(crate) enum Received {
     Disconnect(v1::disconnect::Reason),
     Answer(Box<v1::SessionAnswer>),
     OtherWriters,
-    Home,
+    Primary,
     Replications,
     Closed,
     Stream(AgentStream),
@@ -446,7 +446,7 @@ fn read(of: agent_message::Of) -> (Received, Option<manager_message::Of>) {
         | agent_message::Of::Network(_) => (Received::Loads, None),
         agent_message::Of::Answer(answer) => (Received::Answer(Box::new(answer)), None),
         agent_message::Of::Replications(_) => (Received::Replications, None),
-        agent_message::Of::Home(_) => (Received::Home, None),
+        agent_message::Of::Primary(_) => (Received::Primary, None),
         agent_message::Of::OtherWriters(_) => (Received::OtherWriters, None),
         agent_message::Of::Paths(_) => panic!("this manager asks for no paths"),
         agent_message::Of::Volumes(volumes) => {

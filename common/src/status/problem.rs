@@ -96,9 +96,9 @@ string_enum! {
         OldState = "old-state",
         /// The tasks of unreachable nodes wait for the end of a network outage.
         FailoverDelayed = "failover-delayed",
-        /// The home of a volume is down or lacks it, and a copy could take over.
+        /// The primary of a volume is down or lacks it, and a copy could take over.
         FailoverPossible = "volume-failover",
-        /// The home of a volume was removed or lacks it, and no standby could take over.
+        /// The primary of a volume was removed or lacks it, and no standby could take over.
         DataMissing = "volume-missing",
         /// A standby has taken over by itself, and no user has accepted what that has lost.
         WritesLost = "volume-writes-lost",

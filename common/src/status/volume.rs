@@ -14,12 +14,13 @@ pub struct VolumeView {
     pub options: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
     pub created: Stamp,
-    /// The home comes first.
+    /// The primary comes first.
     pub holders: Vec<HolderView>,
     /// The names of the services that mount it.
     pub services: Vec<String>,
-    /// How it got its home, in words that follow the name of the home. It is empty without a home.
-    pub home_reason: String,
+    /// How it got its primary, in words that follow the name of the primary. It is empty without a
+    /// primary.
+    pub primary_reason: String,
     /// The policy for standbys, and where it is set. It is empty if there is none.
     pub standby_policy: String,
     /// Whether a standby would take over by itself now. Its policy alone does not ensure that.
@@ -36,11 +37,12 @@ pub struct VolumeView {
     pub action: Option<VolumeAction>,
     /// Whether it has no standby, a node could keep one, and no Compose file decides that.
     pub can_add_standby: bool,
-    /// The names of the nodes on which a snapshot can replace its data now: the home if that is up.
+    /// The names of the nodes on which a snapshot can replace its data now: the primary if that is
+    /// up.
     pub restore_nodes: Vec<String>,
 }
 
-/// The change of a volume's home that makes sense now, and that the managers accept.
+/// The change of a volume's primary that makes sense now, and that the managers accept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VolumeAction {
     /// It can move to each of the nodes with these names.
@@ -73,7 +75,7 @@ pub enum NodePresence {
 /// Whether a node has the live data of a volume, or other data under its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HolderRole {
-    Home,
+    Primary,
     /// The node has data of its own under the same name.
     Other,
 }
@@ -88,7 +90,7 @@ pub enum HolderState {
     Lost,
 }
 
-/// A standby, or the copy that is becoming the home.
+/// A standby, or the copy that is becoming the primary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyView {
     pub node: NodeId,
@@ -164,13 +166,13 @@ string_enum! {
 }
 
 impl VolumeView {
-    pub fn home(&self) -> Option<&HolderView> {
-        self.holders.iter().find(|it| it.is_home())
+    pub fn primary(&self) -> Option<&HolderView> {
+        self.holders.iter().find(|it| it.is_primary())
     }
 
-    /// Whether it has a home, and that is down or removed.
-    pub fn is_home_down(&self) -> bool {
-        self.home().is_some_and(|it| !it.presence.is_up())
+    /// Whether it has a primary, and that is down or removed.
+    pub fn is_primary_down(&self) -> bool {
+        self.primary().is_some_and(|it| !it.presence.is_up())
     }
 }
 
@@ -180,8 +182,8 @@ impl SnapshotView {
 }
 
 impl HolderView {
-    pub fn is_home(&self) -> bool {
-        self.role == HolderRole::Home
+    pub fn is_primary(&self) -> bool {
+        self.role == HolderRole::Primary
     }
 }
 

@@ -22,8 +22,8 @@ static VOLUME_OF_IMAGE: VolumeMount = VolumeMount {
 /// What a mount means for the placement of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tie {
-    /// The task runs only on the volume's home. Without a home, the task's node becomes it.
-    Home,
+    /// The task runs only on the volume's primary. Without a primary, the task's node becomes it.
+    Primary,
     /// Each node has its own data, as in Docker Swarm.
     EachNode,
     /// All nodes see the same data.
@@ -63,12 +63,12 @@ pub fn tie(service: &ServiceSpec, source: Source<'_>, policy: Option<VolumePolic
         (Some(VolumePolicy::Shared), _) | (None, Kind::Network) => Tie::Shared,
         (Some(VolumePolicy::None), _) => Tie::EachNode,
         (None, Kind::System) => return None,
-        (_, Kind::ProjectPath) => Tie::Home,
+        (_, Kind::ProjectPath) => Tie::Primary,
         // Each task of a global service belongs to its node anyway.
         _ if service.mode.is_per_node() => Tie::EachNode,
-        (Some(VolumePolicy::Strict), _) | (None, Kind::PerReplica) => Tie::Home,
+        (Some(VolumePolicy::Strict), _) | (None, Kind::PerReplica) => Tie::Primary,
         (None, Kind::Local) if service.has_several_replicas() => Tie::EachNode,
-        (None, Kind::Local) => Tie::Home,
+        (None, Kind::Local) => Tie::Primary,
     };
     Some(tie)
 }
@@ -80,9 +80,9 @@ pub fn normalized_path(path: &str) -> String {
 }
 
 impl Tie {
-    /// Whether the task's node becomes the home of a volume that has none.
-    pub fn sets_home(self) -> bool {
-        self == Tie::Home
+    /// Whether the task's node becomes the primary of a volume that has none.
+    pub fn sets_primary(self) -> bool {
+        self == Tie::Primary
     }
 }
 
@@ -177,7 +177,7 @@ impl ServiceSpec {
     /// because it may mean other data for each task or node.
     pub(crate) fn writes_pinning_data(&self) -> bool {
         self.ties().any(|(source, tie)| {
-            tie == Tie::Home && source.is_writable && !has_placeholders(source.text)
+            tie == Tie::Primary && source.is_writable && !has_placeholders(source.text)
         })
     }
 }
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_mount_has_its_row() {
-        use Tie::{EachNode, Home, Shared};
+        use Tie::{EachNode, Primary, Shared};
 
         let path = |text| Source {
             text,
@@ -215,15 +215,15 @@ mod tests {
             ..anonymous
         };
 
-        let local = [Some(Home), Some(EachNode), Some(EachNode)];
-        let on_one_node = [Some(Home), Some(Home), Some(EachNode)];
+        let local = [Some(Primary), Some(EachNode), Some(EachNode)];
+        let on_one_node = [Some(Primary), Some(Primary), Some(EachNode)];
         let cases = [
             (anonymous, None, local),
             (path("/srv/db"), None, local),
             (path("/dev/ttyUSB0"), None, local),
             (read_only, None, local),
             (path("/srv/{{.Task.Slot}}"), None, on_one_node),
-            (relative, None, [Some(Home); 3]),
+            (relative, None, [Some(Primary); 3]),
             (on_network, None, [Some(Shared); 3]),
             (path("//var/run/docker.sock"), None, [None; 3]),
             (path("/etc/localtime"), None, [None; 3]),

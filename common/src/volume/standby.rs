@@ -1,4 +1,4 @@
-//! The settings of standbys: copies of a volume on other nodes, which can replace its home.
+//! The settings of standbys: copies of a volume on other nodes, which can replace its primary.
 
 use crate::formats::units::display_duration;
 use crate::task::lease::{LEASE, MARGIN};
@@ -14,7 +14,7 @@ pub const MAX_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The default of `max_loss` is the interval, and this much for transfers and restarts.
 const LOSS_BEYOND_INTERVAL: Duration = Duration::from_secs(600);
 
-/// How many standbys a volume has, how often they sync, and when one replaces the home.
+/// How many standbys a volume has, how often they sync, and when one replaces the primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandbyPolicy {
     /// How many other nodes keep a standby. 0 turns standbys off.
@@ -24,8 +24,8 @@ pub struct StandbyPolicy {
     /// How long the writers may be frozen, so that the copy is consistent.
     pub max_pause: Duration,
     pub failover: FailoverMode,
-    /// How long the home must be down before an automatic failover. A reboot loses nothing, and a
-    /// failover does.
+    /// How long the primary must be down before an automatic failover. A reboot loses nothing, and
+    /// a failover does.
     pub failover_after: Duration,
     /// No standby takes over by itself that was further behind. See [`Self::loss_limit`].
     pub max_loss: Option<Duration>,
@@ -43,7 +43,7 @@ pub struct StandbyPolicyUpdate {
 }
 
 string_enum! {
-    /// Who decides that a standby replaces the home.
+    /// Who decides that a standby replaces the primary.
     pub enum FailoverMode {
         Manual = "manual",
         Auto = "auto",

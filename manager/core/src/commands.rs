@@ -178,8 +178,8 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
 
         // Volumes.
         Command::CreateVolume { volume } => volumes::create(context, volume)?,
-        Command::SetVolumeHome { volume, node } => {
-            let changes = requests::volumes::set_home(state, volume, &context.node(node))?;
+        Command::SetVolumePrimary { volume, node } => {
+            let changes = requests::volumes::set_primary(state, volume, &context.node(node))?;
             Decision::with_risks_of(state, changes)
         }
         Command::MoveVolume { volume, node } => {

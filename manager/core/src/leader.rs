@@ -44,7 +44,7 @@ use common::task::Observation;
 use common::task::lease::QUORUM_ACK_AGE_MAX;
 use common::volume::NamedVolumes;
 use common::volume::PathState;
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::ReplicationReports;
 use common::volume::writers::RunningWriter;
 use common::{IdGen, Name, NodeId, Stamp, TaskId, Timestamp, Version};
@@ -145,9 +145,9 @@ pub enum Input {
         session: SessionId,
         reports: ReplicationReports,
     },
-    Home {
+    Primary {
         session: SessionId,
-        report: HomeReport,
+        report: PrimaryReport,
     },
     /// All containers on the node that write to some data, and are not its tasks.
     OtherWriters {
@@ -360,7 +360,7 @@ impl Leader {
                     self.plan_due = true;
                 }
             }
-            Input::Home { session, report } => self.home_reported(session, report, now),
+            Input::Primary { session, report } => self.primary_reported(session, report, now),
             Input::OtherWriters { session, writers } => {
                 if let Some(node) = self.sessions.node(session) {
                     self.reported.set_other_writers(node, writers);
@@ -417,9 +417,9 @@ impl Leader {
         std::mem::take(&mut self.sessions.out)
     }
 
-    fn home_reported(&mut self, session: SessionId, report: HomeReport, now: Stamp) {
+    fn primary_reported(&mut self, session: SessionId, report: PrimaryReport, now: Stamp) {
         if let Some(node) = self.sessions.node(session) {
-            self.reported.set_home(&self.state, node, report, now.at);
+            self.reported.set_primary(&self.state, node, report, now.at);
             self.planner.on_replications_reported();
             self.plan_due = true;
         }
@@ -534,7 +534,7 @@ impl Leader {
 
         self.reported.set_up_to_date(id, false);
         self.reported.forget_paths(id);
-        self.reported.forget_home(id);
+        self.reported.forget_primary(id);
         self.reported.networks.remove(&id);
         self.reported.set_other_writers(id, Vec::new());
         match hello.images {

@@ -40,8 +40,8 @@ use crate::planner::pending_reason::PendingReason;
 use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::state::State;
 use crate::state::change::{Change, ConfigChange, NetworkChange};
-use crate::state::homes;
 use crate::state::outcome::Event;
+use crate::state::primaries;
 use common::node::NodeState;
 use common::service::Service;
 use common::task::Task;
@@ -69,8 +69,8 @@ pub struct Planner {
     unused_due: bool,
     /// Nodes that reported their volumes, or whose tasks with volumes changed.
     volumes_due: BTreeSet<NodeId>,
-    /// Tasks may have to follow a volume to its home, or be free to leave a node that is down.
-    homes_changed: bool,
+    /// Tasks may have to follow a volume to its primary, or be free to leave a node that is down.
+    primaries_changed: bool,
     created_max: usize,
     autoscaler: autoscaler::Autoscaler,
     outage: outage::Outage,
@@ -125,8 +125,8 @@ impl Planner {
                 self.unused_due = true;
                 self.mark_changed(state, service);
                 self.autoscaler.mark_due(service);
-                // The new spec may give a volume an owner or a home.
-                self.homes_changed |= state.service(service).is_some_and(|it| has_volumes(it));
+                // The new spec may give a volume an owner or a primary.
+                self.primaries_changed |= state.service(service).is_some_and(|it| has_volumes(it));
                 self.volumes_due
                     .extend(anonymous_volumes::tasks_with_names(state, service).map(|it| it.0));
             }
@@ -170,7 +170,7 @@ impl Planner {
             }
             Event::VolumesChanged => {
                 self.volumes_due.extend(state.nodes().map(|it| it.id));
-                self.homes_changed = true;
+                self.primaries_changed = true;
             }
             Event::ConfigChanged(_) | Event::NetworkChanged(_) => self.unused_due = true,
             // Tasks that wait for an image are placed in every plan.
@@ -272,7 +272,7 @@ impl Planner {
     /// Plans all services that are marked for a check. `wake_at` is the time of the next plan if no
     /// event comes first.
     pub fn plan(&mut self, mut draft: Draft<'_>) -> Plan {
-        if std::mem::take(&mut self.homes_changed) {
+        if std::mem::take(&mut self.primaries_changed) {
             let affected = draft
                 .state
                 .services()
@@ -306,7 +306,7 @@ impl Planner {
         volumes::inspect_paths_of_former_members(&mut draft);
 
         let mut waiting = scheduler::place(&mut draft, &replacements);
-        self.homes_changed = draft.has_new_homes();
+        self.primaries_changed = draft.has_new_primaries();
 
         // Prepared tasks may wait for a task of another service, so every plan checks them.
         let prepared = draft.take_waiting();
@@ -420,12 +420,12 @@ fn remove_unused(draft: &mut Draft<'_>) {
 fn mounts_volumes(state: &State, task: &Task) -> bool {
     state
         .service(task.service)
-        .is_some_and(|it| homes::has_sources(it, it.task_spec(task.template)))
+        .is_some_and(|it| primaries::has_sources(it, it.task_spec(task.template)))
 }
 
 /// Whether any spec of the service has volumes. Tasks of previous specs may still run.
 fn has_volumes(service: &Service) -> bool {
     let mut previous = service.history.iter().map(|it| &it.spec.task);
-    homes::has_sources(service, &service.spec.task)
-        || previous.any(|it| homes::has_sources(service, it))
+    primaries::has_sources(service, &service.spec.task)
+        || previous.any(|it| primaries::has_sources(service, it))
 }

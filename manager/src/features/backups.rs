@@ -1,5 +1,6 @@
 //! Backups in a repository of restic. The leader follows `manager_core::features::backups`, and
-//! agents run restic: the home of a volume for its data, and the leader's own agent for the rest.
+//! agents run restic: the primary of a volume for its data, and the leader's own agent for the
+//! rest.
 
 use super::backup_files;
 use super::error::{OperationError, OperationResult};

@@ -128,7 +128,7 @@ fn add_volumes(
     state: &State,
     protections: &BTreeMap<VolumeName, Protection>,
 ) {
-    let mut homes = Vec::new();
+    let mut primaries = Vec::new();
     let mut sizes = Vec::new();
     let mut ages = Vec::new();
 
@@ -136,8 +136,8 @@ fn add_volumes(
         let name = ("volume", volume.as_str());
         let on_node = |node| labels(&[name, ("node", &state.holder_name(volume, node))]);
 
-        if let Some(home) = state.home(volume) {
-            homes.push((on_node(home), f64::from(state.is_up(home))));
+        if let Some(primary) = state.primary(volume) {
+            primaries.push((on_node(primary), f64::from(state.is_up(primary))));
         }
         // A sum must count each group once.
         let is_first_of_group = protection.group.iter().all(|other| volume < other);
@@ -153,7 +153,11 @@ fn add_volumes(
         }
     }
 
-    metrics.add("skep_volume_home_up", "0 if its home is down.", homes);
+    metrics.add(
+        "skep_volume_primary_up",
+        "0 if its primary is down.",
+        primaries,
+    );
     metrics.add("skep_volume_size_bytes", "The size of its group.", sizes);
     metrics.add(
         "skep_volume_standby_age_seconds",

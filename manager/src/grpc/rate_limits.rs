@@ -114,7 +114,7 @@ pub(super) fn cost(message: &v1::AgentMessage) -> Duration {
             | Of::Replications(_)
             | Of::Answer(_)
             | Of::OtherWriters(_)
-            | Of::Home(_)
+            | Of::Primary(_)
             | Of::Network(_)
             | Of::Traffic(_)
             | Of::Loads(_),

@@ -3,8 +3,8 @@
 use super::Malformed;
 use super::field::{Field, enums, oneof_messages, oneofs, same_messages};
 use crate::{limits, v1};
-use common::volume::home_report::{DiskFailure, HomeReport};
 use common::volume::lineage::{Branch, Lineage};
+use common::volume::primary_report::{DiskFailure, PrimaryReport};
 use common::volume::replication::{
     CopyProgress, FailureKind, ReplicatedVolume, ReplicationFailure, ReplicationOrder,
     ReplicationReport, ReplicationReports, ReplicationWork, Restore, RestoreSource, SyncTime,
@@ -19,7 +19,7 @@ same_messages! {
     "order": ReplicationOrder;
     "order.volumes": ReplicatedVolume;
     "order.restore": Restore;
-    "home": HomeReport;
+    "primary": PrimaryReport;
     "report": ReplicationReport;
     "report.synced": SyncTime;
     "report.progress": CopyProgress;
@@ -31,7 +31,7 @@ same_messages! {
 
 enums! {
     "standby.failover": v1::FailoverMode = FailoverMode { Manual Auto }
-    "home.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
+    "primary.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
     "order.work": v1::ReplicationWork = ReplicationWork {
         Sync CatchUp Pause LastSync Fetch Install Archive Keep Remove
     }

@@ -430,7 +430,7 @@ fn tasks() {
         created: STAMP,
         failure,
         remark: "pulling".to_owned(),
-        home: "rasp1 (volume data)".to_owned(),
+        primary: "rasp1 (volume data)".to_owned(),
     };
     for failure in failures() {
         let slot = Slot::Replica(4);

@@ -24,7 +24,7 @@ same_messages! {
 enums! {
     "paths": v1::PathState = PathState { Missing Empty Content }
     "presence": v1::NodePresence = NodePresence { Up Down Removed }
-    "holder.role": v1::HolderRole = HolderRole { Home Other }
+    "holder.role": v1::HolderRole = HolderRole { Primary Other }
     "holder.state": v1::HolderState = HolderState { Present Leaving Lost }
     "copy.state": v1::CopyState = CopyState { Standby Moving FailingOver Restoring }
     "copy.health": v1::CopyHealth = CopyHealth { Ready InProgress Failing }

@@ -137,7 +137,7 @@ impl Life<'_> {
             Step::FollowRemedies => self.follow_remedy()?,
 
             Step::ComposeUp(which) => self.compose_up(self.board(which))?,
-            Step::EmptyVolume => self.empty_volume(self.board(Which::Home))?,
+            Step::EmptyVolume => self.empty_volume(self.board(Which::Primary))?,
             Step::Prune(which) => self.prune(self.board(which))?,
             Step::SaveImages => {
                 let is_needed = remaining.iter().any(|it| matches!(it, Step::OldImage(_)));
@@ -149,13 +149,13 @@ impl Life<'_> {
             Step::BreakDisk(which, fault) => self.break_disk(self.board(which), fault)?,
             Step::Unplug(which) => self.unplug(self.board(which)),
             Step::ShutDown(which) => self.shut_down(self.board(which))?,
-            Step::LoseHome(death) => {
-                let home = self.board(Which::Home);
+            Step::LosePrimary(death) => {
+                let primary = self.board(Which::Primary);
                 match death {
-                    Death::InLongBlackout => self.black_out(&self.boards - &[home].into()),
-                    Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly)?,
-                    Death::Shutdown => self.shut_down(home)?,
-                    Death::HungEngine => self.hang_engine(home)?,
+                    Death::InLongBlackout => self.black_out(&self.boards - &[primary].into()),
+                    Death::ReadOnlyDisk => self.break_disk(primary, DiskFault::ReadOnly)?,
+                    Death::Shutdown => self.shut_down(primary)?,
+                    Death::HungEngine => self.hang_engine(primary)?,
                 }
             }
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),

@@ -145,7 +145,7 @@ impl<'a> Life<'a> {
         }
 
         let removes_copy = command.contains("--node")
-            && command != self.fill_in("volume rm --node NODE VOLUME", Which::Home);
+            && command != self.fill_in("volume rm --node NODE VOLUME", Which::Primary);
 
         let manager = self.manager()?;
         let output = type_on(manager, &with_flags(manager, command));

@@ -62,7 +62,7 @@ impl<'a> Life<'a> {
         let listed = |key| list(volume.unwrap_or(&Value::Null), key);
 
         let copy = match which {
-            Which::Home => listed("Holders").find(|it| it["Home"] == true),
+            Which::Primary => listed("Holders").find(|it| it["Primary"] == true),
             Which::Standby => listed("Copies").find(|it| it["State"] == "standby"),
             Which::Snapshot => listed("Snapshots").rfind(|it| it["Kind"] != "standby"),
             Which::Number(number) => return boards[number as usize % boards.len()],

@@ -28,7 +28,7 @@ fn the_backup_and_the_standby_of_each_release_bring_a_service_back() {
         host.write_file("/root/backup", &restorable_backup(&release));
         host.start_daemon(Daemon::Full);
 
-        // The home of the volume, rasp2, is lost.
+        // The primary of the volume, rasp2, is lost.
         skep(lab, "restore --yes /root/backup").ok();
         skep(lab, "recover --yes --detach").ok();
 

@@ -12,7 +12,7 @@ services:
     image: box:1
     command: [graceful]
     x-before-backup: [/testbox, touch, /data/dump]
-    deploy: {placement: {constraints: [node.hostname == HOME]}}
+    deploy: {placement: {constraints: [node.hostname == PRIMARY]}}
     volumes:
       - rows:/data
       - cache:/cache
@@ -36,14 +36,14 @@ const LIST_FILES: &str = "cd /var/lib/app &&
 
 const PASSPHRASE: &str = "--passphrase-file /root/passphrase";
 
-fn deploy(lab: &Lab, home: &Host) {
+fn deploy(lab: &Lab, primary: &Host) {
     let manager = lab.host(1);
     let passphrase = runtime::clock::seed().to_string();
     manager.write_file("/root/passphrase", passphrase.as_bytes());
 
-    let compose = COMPOSE.replace("HOME", home.name());
+    let compose = COMPOSE.replace("PRIMARY", primary.name());
     manager.write_file("/root/app.yml", compose.as_bytes());
-    home.shell(CREATE_FILES).ok();
+    primary.shell(CREATE_FILES).ok();
     skep(lab, "stack deploy -q -c /root/app.yml app").ok();
 }
 
@@ -200,26 +200,27 @@ pub(crate) fn start_sftp_server(lab: &Lab, server: &Host, client: &Host) -> Stri
 fn a_cluster_comes_back_with_its_data_and_replaces_none_that_has_survived() {
     let lab = boot("restore-from", 3);
     form(&lab, 1);
-    let [manager, home, survivor] = [1, 2, 3].map(|it| lab.host(it));
-    deploy(&lab, home);
+    let [manager, primary, survivor] = [1, 2, 3].map(|it| lab.host(it));
+    deploy(&lab, primary);
     let notes = "service create -q --name notes --constraint node.hostname==rasp3 \
         --mount src=notes,dst=/data box:1 graceful";
     skep(&lab, notes).ok();
-    in_volume(home, "app_rows", "echo saved >row");
+    in_volume(primary, "app_rows", "echo saved >row");
     in_volume(survivor, "notes", "echo saved >note");
-    let files = home.shell(LIST_FILES).ok();
+    let files = primary.shell(LIST_FILES).ok();
 
     let target = start_sftp_server(&lab, survivor, manager);
     skep(&lab, &format!("backup setup {PASSPHRASE} {target}")).ok();
     in_volume(survivor, "notes", "echo newer >note");
 
-    for host in [manager, home] {
+    for host in [manager, primary] {
         wipe(&lab, host);
     }
     // The repository has another address, and the new machine has a new file system for its files.
     survivor.shell("mv /srv/nas/skep /srv/nas/moved").ok();
     let target = target.replace("/nas/skep", "/nas/moved");
-    home.shell("mkdir -p '/var/lib/app/files [1]/lost+found'")
+    primary
+        .shell("mkdir -p '/var/lib/app/files [1]/lost+found'")
         .ok();
 
     let restore = format!("restore {PASSPHRASE} --from {target}");
@@ -234,14 +235,15 @@ fn a_cluster_comes_back_with_its_data_and_replaces_none_that_has_survived() {
 
     skep(&lab, &format!("{restore} --yes")).ok();
     let token = token(manager, "manager");
-    home.skep(&["rejoin", "--manager-token", &token, manager.address()])
+    primary
+        .skep(&["rejoin", "--manager-token", &token, manager.address()])
         .ok();
     lab.wait_for("all nodes are back", WAIT_LIMIT, || ready(manager) == 3);
 
     lab.wait_for("the restores have ended", 2 * WAIT_LIMIT, || {
         !skep(&lab, "volume ls").ok().contains("restoring")
     });
-    assert_eq!(home.shell(LIST_FILES).ok(), files);
+    assert_eq!(primary.shell(LIST_FILES).ok(), files);
     assert_eq!(in_volume(survivor, "notes", "cat note"), "newer");
 
     // A task does not start without a volume, even if that was in no backup.
@@ -467,9 +469,9 @@ volumes:
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
     let lab = boot_with_cards("awkward", 2);
-    let [manager, home] = [1, 2].map(|it| lab.host(it));
-    plug_in_disk(&lab, home);
-    let on_disk = |script: &str| home.shell(&format!("cd /srv/usb && {script}")).ok();
+    let [manager, primary] = [1, 2].map(|it| lab.host(it));
+    plug_in_disk(&lab, primary);
+    let on_disk = |script: &str| primary.shell(&format!("cd /srv/usb && {script}")).ok();
     on_disk("mkdir -p photos real outer/inner && ln -s real link");
     on_disk("seq 9999 >photos/old && touch -d 2020-01-01 photos/old");
 
@@ -477,7 +479,7 @@ fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
     manager.write_file("/root/passphrase", passphrase.as_bytes());
     manager.write_file("/root/app.yml", AWKWARD.as_bytes());
     skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
-    in_volume(home, "app_rows", "echo saved >row");
+    in_volume(primary, "app_rows", "echo saved >row");
 
     let back_up = |command: &str| {
         let before = skep(&lab, "backup ls app_rows").stdout;
@@ -521,19 +523,19 @@ fn a_database_is_saved_despite_awkward_folders_disks_and_locks() {
     back_up("backup run");
     on_disk("rm filler");
 
-    in_volume(home, "app_rows", "echo newer >row");
+    in_volume(primary, "app_rows", "echo newer >row");
     skep(
         &lab,
         &format!("snapshot restore --yes app_rows {under_lock}"),
     )
     .ok();
-    assert_eq!(in_volume(home, "app_rows", "cat row"), "saved");
+    assert_eq!(in_volume(primary, "app_rows", "cat row"), "saved");
 
     let fail_card = "echo last >row && sync -f . &&
         card=$(basename $(findmnt -nfvo SOURCE -T .)) && test -d /sys/block/$card/loop &&
         mount -o remount,errors=remount-ro $(findmnt -nfo TARGET -T .) &&
         echo test >/sys/fs/ext4/$card/trigger_fs_error && ! touch file";
-    in_volume(home, "app_rows", fail_card);
+    in_volume(primary, "app_rows", fail_card);
     let last = back_up("backup run");
     let row = manager.shell(&format!("{restic} dump {last} /volumes/app_rows/row"));
     assert_eq!(row.ok(), "last");

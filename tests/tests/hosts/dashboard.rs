@@ -254,7 +254,7 @@ impl Visit<'_> {
         manager.shell("skep stack rm --yes notes").ok();
     }
 
-    /// Returns the new home.
+    /// Returns the new primary.
     fn move_the_volume(&self, manager: &Host) -> String {
         self.open("/data");
         let form = "[data-action=move]:has([value=shop_rows])";
@@ -374,7 +374,7 @@ fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
     manager
         .shell("skep exec shop_db sh -c 'echo row 42 >/rows/first'")
         .ok();
-    let home = visit.move_the_volume(manager);
+    let primary = visit.move_the_volume(manager);
 
     // The open page loses its manager, and continues with another one.
     browser.open(&origin);
@@ -393,13 +393,13 @@ fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
     browser.wait_for_text("#head", "3 of 3 nodes");
 
     // A task that has lost its power counts as running until its node has reported otherwise.
-    let has_survived = home != lab.host(victim).name();
-    lab.wait_for("the database runs at its home", WAIT_LIMIT, || {
+    let has_survived = primary != lab.host(victim).name();
+    lab.wait_for("the database runs at its primary", WAIT_LIMIT, || {
         let is_alive = |task: &Value| has_survived || text(task, "ID") != text(&database, "ID");
         let tasks = running(manager, "shop_db");
         tasks
             .iter()
-            .any(|it| is_alive(it) && text(it, "Node") == home)
+            .any(|it| is_alive(it) && text(it, "Node") == primary)
     });
     let row = manager.shell("skep exec shop_db sh -c 'cat /rows/first'");
     assert_eq!(row.ok(), "row 42");

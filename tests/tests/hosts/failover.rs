@@ -1,4 +1,4 @@
-//! Data outlives the usual accidents of a home: a switch that reboots, a blackout, a shutdown, a
+//! Data outlives the usual accidents of a primary: a switch that reboots, a blackout, a shutdown, a
 //! card that turns read-only, an engine that fails, and the loss of one of two boards.
 
 use std::thread::sleep;
@@ -58,7 +58,7 @@ fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_rebo
     let lab = boot("data-lease", 3);
     form(&lab, 1);
     let ledger = deploy(&lab, "{every: 2s, failover: auto, failover_after: 40s}");
-    let home = ledger.home().expect("it has a home");
+    let primary = ledger.primary().expect("it has a primary");
 
     let why = skep(&lab, "why app_db").stdout;
     assert!(why.contains("only by command"), "{why}");
@@ -79,9 +79,9 @@ fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_rebo
     assert_eq!(ledger.runs().len(), 1);
 
     // Only the watchdog can stop the task now. The ledger would report a second writer.
-    home.kill_daemon(Signal::SIGSTOP);
+    primary.kill_daemon(Signal::SIGSTOP);
     wait_for_run(&lab, &ledger, 2);
-    assert_eq!(containers(home, "app_db"), [""; 0]);
+    assert_eq!(containers(primary, "app_db"), [""; 0]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_standby_takes_over_after_a_blackout_that_is_longer_than_its_largest_loss() 
         &lab,
         "{every: 2s, failover: auto, failover_after: 1s, max_loss: 15s}",
     );
-    let home = ledger.home().expect("it has a home").index();
+    let primary = ledger.primary().expect("it has a primary").index();
     wait_until_healthy(&lab);
 
     let synced = ledger.last_commit();
@@ -101,7 +101,7 @@ fn a_standby_takes_over_after_a_blackout_that_is_longer_than_its_largest_loss() 
     (1..=3).for_each(|it| lab.power_off(it));
     sleep(Duration::from_secs(16));
     (1..=3)
-        .filter(|it| *it != home)
+        .filter(|it| *it != primary)
         .for_each(|it| lab.power_on(it));
 
     wait_for_run(&lab, &ledger, 2);
@@ -120,7 +120,7 @@ fn a_standby_gets_all_commits_from_a_card_that_turns_read_only() {
     let fail = "device=$(findmnt -nvo SOURCE /var/lib/docker | tail -n 1)
         mount -o remount,errors=remount-ro /var/lib/docker
         echo worn >/sys/fs/ext4/${device#/dev/}/trigger_fs_error";
-    ledger.home().expect("it has a home").shell(fail).ok();
+    ledger.primary().expect("it has a primary").shell(fail).ok();
 
     wait_for_run(&lab, &ledger, 2);
     assert_no_loss(&ledger);
@@ -139,7 +139,7 @@ fn a_primary_that_shuts_down_hands_all_rows_of_sqlite_over() {
     let ledger = Ledger::deploy_sqlite(&lab, "app", settings);
     wait_until_healthy(&lab);
 
-    let former = ledger.home().expect("it has a primary");
+    let former = ledger.primary().expect("it has a primary");
     let folder = ledger.folder();
     let is_mostly_log = format!("cd {folder}; [ $(stat -c %s db-wal) -gt $(stat -c %s db) ]");
     former.shell(&is_mostly_log).ok();
@@ -154,7 +154,7 @@ fn a_primary_that_shuts_down_hands_all_rows_of_sqlite_over() {
 
     // Docker's cleanup leaves the snapshot, which then undoes an `rm`.
     former.shell("docker system prune --volumes -f").ok();
-    let primary = ledger.home().expect("it has a primary");
+    let primary = ledger.primary().expect("it has a primary");
     primary.shell(&format!("rm -rf {folder}/*")).ok();
 
     skep(&lab, &format!("snapshot restore --yes app_rows {snapshot}")).ok();
@@ -171,7 +171,7 @@ fn an_engine_that_stops_or_hangs_costs_no_commit() {
     let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1s}");
     wait_until_healthy(&lab);
 
-    let first = ledger.home().expect("it has a primary");
+    let first = ledger.primary().expect("it has a primary");
     first.kill_engine(Signal::SIGTERM);
     wait_for_run(&lab, &ledger, 2);
     assert_no_loss(&ledger);
@@ -180,7 +180,7 @@ fn an_engine_that_stops_or_hangs_costs_no_commit() {
     wait_for_snapshot(&lab, first.name(), "former primary", "ancestor");
     wait_until_healthy(&lab);
 
-    let second = ledger.home().expect("it has a primary");
+    let second = ledger.primary().expect("it has a primary");
     second.freeze_engine();
     wait_for_run(&lab, &ledger, 3);
     assert_no_loss(&ledger);
@@ -195,7 +195,7 @@ fn a_standby_checks_its_files_and_its_disks_although_the_data_is_idle() {
     let lab = boot("lost-standby", 3);
     form(&lab, 1);
     let ledger = deploy(&lab, "{every: 2s}");
-    let standby = lab.host(2 + 3 - ledger.home().expect("it has a home").index());
+    let standby = lab.host(2 + 3 - ledger.primary().expect("it has a primary").index());
 
     skep(&lab, "service scale app_db=0").ok();
     ledger.wait_for_standby();
@@ -217,7 +217,7 @@ fn a_standby_checks_its_files_and_its_disks_although_the_data_is_idle() {
 fn either_of_two_boards_carries_on_and_one_command_takes_over() {
     let lab = boot("two-boards", 2);
     form(&lab, 2);
-    let [survivor, home] = [1, 2].map(|it| lab.host(it));
+    let [survivor, primary] = [1, 2].map(|it| lab.host(it));
 
     skep(&lab, "volume create --node rasp2 app_rows").ok();
     let settings = Settings {
@@ -235,8 +235,8 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
     sleep(Duration::from_secs(12));
     ledger.wait_for_commit();
     assert_eq!(ledger.runs().len(), 1);
-    assert!(home.skep(&["ps"]).ok().contains("running"));
-    home.skep(&["logs", "-n", "1", "db"]).ok();
+    assert!(primary.skep(&["ps"]).ok().contains("running"));
+    primary.skep(&["logs", "-n", "1", "db"]).ok();
 
     lab.power_on(1);
     let booted_at = runtime::clock::wall();
@@ -269,12 +269,12 @@ fn either_of_two_boards_carries_on_and_one_command_takes_over() {
         reachable_managers(survivor) == 2 && ledger.standby_complete_until().is_some()
     });
     lab.shut_down(1);
-    wait_for_status(&lab, home, "Offline");
-    home.skep(&["recover", "--yes"]).ok();
+    wait_for_status(&lab, primary, "Offline");
+    primary.skep(&["recover", "--yes"]).ok();
 
     wait_for_run(&lab, &ledger, 3);
     assert_no_loss(&ledger);
-    assert!(!home.skep(&["status"]).stdout.contains("lacks changes"));
+    assert!(!primary.skep(&["status"]).stdout.contains("lacks changes"));
 }
 
 #[test]
@@ -306,16 +306,18 @@ volumes:
             && !skep(&lab, "status").stdout.contains("standby")
     });
 
-    let home = lab
+    let primary = lab
         .hosts()
         .find(|it| it.name() == nodes[0])
         .expect("it is a host");
-    lab.shut_down(home.index());
-    lab.wait_for("the home is down", WAIT_LIMIT, || ready(lab.host(1)) == 2);
+    lab.shut_down(primary.index());
+    lab.wait_for("the primary is down", WAIT_LIMIT, || {
+        ready(lab.host(1)) == 2
+    });
     assert_eq!(tasks(lab.host(1), "app_cache").len(), 1, "it waits");
 
     skep(&lab, "recover --yes").ok();
-    let other = lab.host(2 + 3 - home.index());
+    let other = lab.host(2 + 3 - primary.index());
     lab.wait_for("it follows the data", WAIT_LIMIT, || {
         containers(other, "app_cache").len() == 1
     });

@@ -45,7 +45,7 @@ const QUERIES: [(&str, f64, f64); 10] = [
         1.0,
     ),
     ("sum(skep_node_up) + sum(skep_raft_leader)", 4.0, 4.0),
-    ("sum(skep_volume_home_up)", 1.0, 1.0),
+    ("sum(skep_volume_primary_up)", 1.0, 1.0),
     ("max(skep_volume_standby_age_seconds)", 0.0, 10.0),
 ];
 

@@ -69,7 +69,7 @@ fn start_times(host: &Host) -> String {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_site_survives_a_crash_and_a_blackout_without_its_only_manager() {
     let lab = cluster_with_site("offline", 3);
-    let [manager, home, other] = [1, 2, 3].map(|it| lab.host(it));
+    let [manager, primary, other] = [1, 2, 3].map(|it| lab.host(it));
 
     skep(
         &lab,
@@ -79,29 +79,31 @@ fn a_site_survives_a_crash_and_a_blackout_without_its_only_manager() {
     let address = manager.address_beside(50);
     skep(&lab, &format!("address add {address}")).ok();
     lab.wait_for("the nodes have stored the address", WAIT_LIMIT, || {
-        has_stored(home, &address) && has_stored(other, &address)
+        has_stored(primary, &address) && has_stored(other, &address)
     });
     assert!(
         !has_stored(other, "carry-on"),
         "it has no task with the secret"
     );
-    assert_eq!(home.shell(&format!("find {STORE} -perm /077")).ok(), "");
+    assert_eq!(primary.shell(&format!("find {STORE} -perm /077")).ok(), "");
 
     lab.power_off(1);
-    home.shell("docker kill $(docker ps -qf name=app_db)").ok();
+    primary
+        .shell("docker kill $(docker ps -qf name=app_db)")
+        .ok();
     lab.wait_for("the database is back", WAIT_LIMIT, || {
         reaches_database(other)
     });
 
     // The board boots without its USB disk.
-    home.shell("mv /var/lib/usb /var/lib/unplugged").ok();
+    primary.shell("mv /var/lib/usb /var/lib/unplugged").ok();
     lab.power_off(2);
     lab.power_off(3);
     lab.power_on(2);
     lab.power_on(3);
-    wait_for_status(&lab, home, "does not exist: /var/lib/usb/db");
+    wait_for_status(&lab, primary, "does not exist: /var/lib/usb/db");
 
-    home.shell("mv -T /var/lib/unplugged /var/lib/usb").ok();
+    primary.shell("mv -T /var/lib/unplugged /var/lib/usb").ok();
     lab.wait_for("the database is back", WAIT_LIMIT, || {
         reaches_database(other)
     });
@@ -117,7 +119,7 @@ fn a_site_survives_a_crash_and_a_blackout_without_its_only_manager() {
         lab.shell_outside(other, &requests).is_ok()
     });
 
-    let before = [home, other].map(start_times);
+    let before = [primary, other].map(start_times);
     lab.power_on(1);
     wait_for_status(&lab, manager, "Nothing needs attention");
     lab.wait_for("the manager runs its task", WAIT_LIMIT, || {
@@ -125,7 +127,7 @@ fn a_site_survives_a_crash_and_a_blackout_without_its_only_manager() {
     });
 
     assert_eq!(running(manager, "app_db").len(), 1);
-    assert_eq!([home, other].map(start_times), before);
+    assert_eq!([primary, other].map(start_times), before);
 }
 
 #[test]
@@ -154,10 +156,10 @@ fn autolock_keeps_secrets_off_the_disk_and_leaving_erases_the_rest() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_former_home_gives_way_to_its_standby_without_a_manager() {
-    let lab = boot("offline-home", 3);
+fn a_former_primary_gives_way_to_its_standby_without_a_manager() {
+    let lab = boot("offline-primary", 3);
     form(&lab, 1);
-    let [manager, former_home, new_home] = [1, 2, 3].map(|it| lab.host(it));
+    let [manager, former_primary, new_primary] = [1, 2, 3].map(|it| lab.host(it));
 
     skep(&lab, "volume create --node rasp2 rows").ok();
     skep(&lab, "node update -d --availability drain rasp1").ok();
@@ -177,7 +179,7 @@ fn a_former_home_gives_way_to_its_standby_without_a_manager() {
     });
 
     lab.power_off(2);
-    lab.wait_for("the home is down", WAIT_LIMIT, || ready(manager) == 2);
+    lab.wait_for("the primary is down", WAIT_LIMIT, || ready(manager) == 2);
     skep(&lab, "volume failover --yes rows").ok();
     lab.power_off(1);
 
@@ -185,14 +187,14 @@ fn a_former_home_gives_way_to_its_standby_without_a_manager() {
     lab.cut(3);
     lab.power_on(2);
     lab.wait_for("it runs its old task", WAIT_LIMIT, || {
-        containers(former_home, "db").len() == 1
+        containers(former_primary, "db").len() == 1
     });
 
     lab.heal(3);
     lab.wait_for("it gives way for good", WAIT_LIMIT, || {
-        containers(former_home, "db").is_empty() && !has_stored(former_home, "stamps")
+        containers(former_primary, "db").is_empty() && !has_stored(former_primary, "stamps")
     });
-    assert_eq!(containers(new_home, "db").len(), 1);
+    assert_eq!(containers(new_primary, "db").len(), 1);
 
     lab.power_on(1);
     wait_for_snapshot(&lab, "rasp2", "former primary", "diverged");

@@ -46,7 +46,7 @@ fn cluster_with_counter(name: &str, standby: &str) -> Lab {
     lab.host(2).shell(CREATE_FILES).ok();
 
     skep(&lab, "stack deploy -q -c /root/app.yml app").ok();
-    assert_eq!(column(&lab, "Home"), "rasp2");
+    assert_eq!(column(&lab, "Primary"), "rasp2");
     lab
 }
 
@@ -192,7 +192,7 @@ fn a_move_takes_all_data_along_and_overwrites_nothing() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
+fn a_standby_takes_over_and_the_former_primary_keeps_its_data() {
     let standby = "{every: 2s, failover: auto, failover_after: 1s}";
     let lab = cluster_with_counter("standbys", standby);
     let manager = lab.host(1);
@@ -219,17 +219,17 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
     wait_synced(&lab);
 
     lab.power_off(2);
-    lab.wait_for("the home is down", WAIT_LIMIT, || {
+    lab.wait_for("the primary is down", WAIT_LIMIT, || {
         status(manager, "rasp2") == "Down"
     });
     lab.wait_for("the standby takes over", 2 * WAIT_LIMIT, || {
-        column(&lab, "Home") == "rasp3"
+        column(&lab, "Primary") == "rasp3"
     });
     assert!(count_at_start(&lab, 2) >= count_before);
     assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
 
     lab.power_on(2);
-    lab.wait_for("the former home is back", WAIT_LIMIT, || {
+    lab.wait_for("the former primary is back", WAIT_LIMIT, || {
         ready(manager) == 3
     });
     lab.wait_for("it gets a standby", WAIT_LIMIT, || has_standby_on("rasp2"));
@@ -259,17 +259,20 @@ fn a_standby_takes_over_and_the_former_home_keeps_its_data() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_primary_that_joins_again_keeps_its_standby_and_its_snapshots() {
-    let lab = cluster_with_counter("rejoined-home", "{every: 2s}");
+    let lab = cluster_with_counter("rejoined-primary", "{every: 2s}");
     let manager = lab.host(1);
-    let home = lab.host(2);
+    let primary = lab.host(2);
 
     let daily = wait_for_snapshot(&lab, "rasp3", "daily", "ancestor");
 
-    home.skep(&["leave"]).ok();
-    home.shell("echo edited >/var/lib/data/app/settings").ok();
+    primary.skep(&["leave"]).ok();
+    primary
+        .shell("echo edited >/var/lib/data/app/settings")
+        .ok();
     skep(&lab, "node rm --force --yes rasp2").ok();
     let token = token(manager, "worker");
-    home.skep(&["join", "--token", &token, &manager.current_address()])
+    primary
+        .skep(&["join", "--token", &token, &manager.current_address()])
         .ok();
 
     assert!(count_at_start(&lab, 2) > 0);
@@ -285,23 +288,27 @@ fn a_primary_that_joins_again_keeps_its_standby_and_its_snapshots() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_home_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
+fn a_primary_with_an_old_image_of_its_card_does_not_overwrite_the_standby() {
     let lab = cluster_with_counter("old-card", "{every: 2s}");
-    let home = lab.host(2);
+    let primary = lab.host(2);
     wait_synced(&lab);
 
     // The image has the bind mounts. The named volume is on another disk, and stays as it is.
-    home.shell("cp -a /var/lib/data/.skep-copies /root/image")
+    primary
+        .shell("cp -a /var/lib/data/.skep-copies /root/image")
         .ok();
-    home.shell("echo newer >/var/lib/data/app/settings").ok();
-    let count = count_on(home);
+    primary.shell("echo newer >/var/lib/data/app/settings").ok();
+    let count = count_on(primary);
     wait_synced(&lab);
 
-    home.kill_daemon(Signal::SIGKILL);
-    home.shell("cp /root/image/* /var/lib/data/.skep-copies")
+    primary.kill_daemon(Signal::SIGKILL);
+    primary
+        .shell("cp /root/image/* /var/lib/data/.skep-copies")
         .ok();
-    home.shell("echo setting >/var/lib/data/app/settings").ok();
-    home.start_daemon(Daemon::Full);
+    primary
+        .shell("echo setting >/var/lib/data/app/settings")
+        .ok();
+    primary.start_daemon(Daemon::Full);
 
     wait_for_problem(&lab, "lacks changes that its standby on rasp3 has");
     let problems = skep(&lab, "status").stdout;
@@ -354,9 +361,9 @@ fn a_standby_becomes_plain_files_without_a_cluster() {
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
     let lab = cluster_with_counter("purge-copies", "{every: 2s}");
-    let home = lab.host(2);
+    let primary = lab.host(2);
     let standby = lab.host(3);
-    let files = home.shell(LIST_FILES).ok();
+    let files = primary.shell(LIST_FILES).ok();
     wait_synced(&lab);
 
     let manager = lab.host(1);
@@ -366,14 +373,15 @@ fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
     let setup = format!("backup setup --passphrase-file /root/passphrase {target}");
     skep(&lab, &setup).ok();
 
-    // The home's daemon crashes during the next backup, which waits for the server.
-    home.shell("iptables -A OUTPUT -p tcp --dport 2222 -j DROP")
+    // The primary's daemon crashes during the next backup, which waits for the server.
+    primary
+        .shell("iptables -A OUTPUT -p tcp --dport 2222 -j DROP")
         .ok();
     skep(&lab, "backup run --detach").ok();
     lab.wait_for("restic has the key for SSH", WAIT_LIMIT, || {
-        home.shell("test -s /run/skep/restic-*/key").is_ok()
+        primary.shell("test -s /run/skep/restic-*/key").is_ok()
     });
-    home.kill_daemon(Signal::SIGKILL);
+    primary.kill_daemon(Signal::SIGKILL);
     standby.kill_daemon(Signal::SIGTERM);
 
     // A user may have chosen a data directory that already had a folder with this name. The
@@ -381,20 +389,21 @@ fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
     standby.write_file("/var/lib/skep/copies/databases2024", b"precious");
 
     // A bind mount on the same disk as the data directory has its marker there.
-    home.shell("cp -a /var/lib/data/.skep-copies /var/lib/skep/markers")
+    primary
+        .shell("cp -a /var/lib/data/.skep-copies /var/lib/skep/markers")
         .ok();
 
-    home.skep(&["purge", "--yes"]).ok();
+    primary.skep(&["purge", "--yes"]).ok();
     standby.skep(&["purge", "--yes"]).ok();
 
     let left = "find /var/lib/skep /run/skep -mindepth 1";
-    assert_eq!(home.shell(left).stdout, "");
+    assert_eq!(primary.shell(left).stdout, "");
     assert_eq!(
         standby.shell(left).stdout.trim_end(),
         "/var/lib/skep/copies\n/var/lib/skep/copies/databases2024"
     );
 
-    assert_eq!(home.shell(LIST_FILES).ok(), files);
+    assert_eq!(primary.shell(LIST_FILES).ok(), files);
     let copies = "$(docker info -f '{{.DockerRootDir}}')/.skep-copies";
     let export = format!("skep volume export --from {copies} app_rows /root/rescued");
     standby.shell(&export).ok();
@@ -407,27 +416,30 @@ fn a_purge_deletes_the_files_of_standbys_and_backups_but_no_data() {
 fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
     let lab = cluster_with_counter("new-card", "{every: 2s}");
     let manager = lab.host(1);
-    let home = lab.host(2);
-    let files = home.shell(LIST_FILES).ok();
+    let primary = lab.host(2);
+    let files = primary.shell(LIST_FILES).ok();
     wait_synced(&lab);
 
     // The owner has prepared an empty directory on the new card.
-    home.kill_daemon(Signal::SIGKILL);
-    home.shell("docker rm -f $(docker ps -aq) && docker volume rm app_rows")
+    primary.kill_daemon(Signal::SIGKILL);
+    primary
+        .shell("docker rm -f $(docker ps -aq) && docker volume rm app_rows")
         .ok();
-    home.shell("rm -r /var/lib/skep/* /var/lib/data/app && mkdir -p /var/lib/data/app/files")
+    primary
+        .shell("rm -r /var/lib/skep/* /var/lib/data/app && mkdir -p /var/lib/data/app/files")
         .ok();
-    home.start_daemon(Daemon::Full);
+    primary.start_daemon(Daemon::Full);
     lab.wait_for("the node is down", WAIT_LIMIT, || {
         status(manager, "rasp2") == "Down"
     });
 
     let token = token(manager, "manager");
-    home.skep(&["rejoin", "--manager-token", &token, manager.address()])
+    primary
+        .skep(&["rejoin", "--manager-token", &token, manager.address()])
         .ok();
 
     lab.wait_for("the standby has taken over", WAIT_LIMIT, || {
-        column(&lab, "Home") == "rasp3"
+        column(&lab, "Primary") == "rasp3"
     });
     assert!(count_at_start(&lab, 2) > 0);
     assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
@@ -459,13 +471,13 @@ fn a_restored_cluster_finds_the_data_that_has_moved_since_its_backup() {
     restore(&lab, &newest);
     let count = count_in_snapshot(lab.host(3), &newest);
     assert_eq!(count_at_start(&lab, 3), count);
-    assert_eq!(column(&lab, "Home"), "rasp3");
+    assert_eq!(column(&lab, "Primary"), "rasp3");
     wait_for_problem(&lab, r#""Problems":[]"#);
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_restored_cluster_finds_a_later_standby_whose_home_has_died() {
+fn a_restored_cluster_finds_a_later_standby_whose_primary_has_died() {
     let lab = cluster_with_counter("later-standby", "{every: 2s}");
     let manager = lab.host(1);
     wait_synced(&lab);

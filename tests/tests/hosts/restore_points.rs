@@ -40,8 +40,8 @@ fn deploy(host: &Host, version: u32, flags: &str) -> String {
     host.shell(&command).ok()
 }
 
-/// `home` has the data afterwards.
-fn ruin_and_undo(lab: &Lab, home: &Host) {
+/// `primary` has the data afterwards.
+fn ruin_and_undo(lab: &Lab, primary: &Host) {
     in_volume(lab.host(1), "app_uploads", "test -e schema-2");
     in_volume(lab.host(1), "app_rows", "echo ruined by the upgrade >row");
 
@@ -49,8 +49,8 @@ fn ruin_and_undo(lab: &Lab, home: &Host) {
     assert!(question.contains("goes back to version 1"), "{question}");
     skep(lab, "stack rollback --with-data -y app").ok();
 
-    assert_eq!(in_volume(home, "app_rows", "cat row").trim(), "first");
-    assert_eq!(in_volume(home, "app_uploads", "ls").trim(), "schema-1");
+    assert_eq!(in_volume(primary, "app_rows", "cat row").trim(), "first");
+    assert_eq!(in_volume(primary, "app_uploads", "ls").trim(), "schema-1");
     assert!(skep(lab, "service ls").ok().contains("app:1"));
 
     let search = "grep -rq 'ruined by' /var/lib/docker/.skep-copies";

@@ -226,9 +226,9 @@ fn stack_deploy_reports_errors() {
     let bound = "printf 'services: {web: {image: box:1, volumes: [./data:/data]}}' | \
                  skep stack plan -c - bound";
     let output = shell(manager, bound);
-    let home = "on rasp1, where the Compose file with the relative path was deployed";
+    let primary = "on rasp1, where the Compose file with the relative path was deployed";
     assert!(
-        output.contains(home),
+        output.contains(primary),
         "a relative path needs this node: {output}"
     );
 

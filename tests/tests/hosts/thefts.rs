@@ -24,7 +24,7 @@ const STEAL_PASSWORD: &str = r"for attempt in $(seq 400); do
 done; exit 1";
 
 /// Returns a cluster of two with a site, a secret, and the passphrases `old` and `new`.
-fn home(name: &str, managers: usize) -> Lab {
+fn primary(name: &str, managers: usize) -> Lab {
     let lab = boot(name, 2);
     form(&lab, managers);
     let owner = lab.host(1);
@@ -91,7 +91,7 @@ fn remove_stolen(lab: &Lab) {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_thief_of_a_worker_has_no_key_of_a_site_and_reads_no_later_backup() {
-    let lab = home("stolen-worker", 1);
+    let lab = primary("stolen-worker", 1);
     let [owner, thief] = [1, 2].map(|it| lab.host(it));
     let notes = "service create -q --name notes --constraint node.hostname==rasp2 \
         --secret password --mount src=notes,dst=/data box:1 graceful";
@@ -133,7 +133,7 @@ fn the_thief_of_a_worker_has_no_key_of_a_site_and_reads_no_later_backup() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
-    let lab = home("stolen-manager", 2);
+    let lab = primary("stolen-manager", 2);
     let [owner, thief] = [1, 2].map(|it| lab.host(it));
     skep(&lab, "dashboard").ok();
     skep(&lab, "backup setup --passphrase-file /root/old /srv/old").ok();
@@ -207,7 +207,7 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
-    let lab = home("missed-keys", 1);
+    let lab = primary("missed-keys", 1);
     let [manager, absent] = [1, 2].map(|it| lab.host(it));
 
     // The proxy and the address of the worker will outlive its daemon.

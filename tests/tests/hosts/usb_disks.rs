@@ -64,10 +64,11 @@ fn a_task_waits_for_its_disk() {
 fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     let lab = boot("usb-standby", 2);
     form(&lab, 2);
-    let [home, standby] = [1, 2].map(|it| lab.host(it));
+    let [primary, standby] = [1, 2].map(|it| lab.host(it));
     let status = "status --format json";
 
-    home.shell("cd /var/lib/data; mkdir -p usb/db; touch usb/db/row")
+    primary
+        .shell("cd /var/lib/data; mkdir -p usb/db; touch usb/db/row")
         .ok();
     standby.shell(ADD_TO_FSTAB).ok();
     deploy(&lab, "/var/lib/data/usb/db");
@@ -99,8 +100,8 @@ fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     wait_for_text(&lab, status, r#""Problems":[]"#);
 
     // The owner copies the data to a disk, and forgets to stop the task.
-    home.shell("cd /var/lib/data; cp -a usb disk").ok();
-    home.shell(MOUNT).ok();
+    primary.shell("cd /var/lib/data; cp -a usb disk").ok();
+    primary.shell(MOUNT).ok();
     wait_for_text(&lab, status, "writes to another folder");
 }
 
@@ -129,7 +130,7 @@ volumes:
 fn no_task_stops_for_a_snapshot_that_is_not_mounted_or_was_deleted() {
     let lab = boot("usb-snapshot", 2);
     form(&lab, 1);
-    let [former, home] = [1, 2].map(|it| lab.host(it));
+    let [former, primary] = [1, 2].map(|it| lab.host(it));
 
     former.shell(MOUNT).ok();
     former
@@ -141,13 +142,13 @@ fn no_task_stops_for_a_snapshot_that_is_not_mounted_or_was_deleted() {
 
     let id = wait_for_snapshot(&lab, "rasp1", "former primary", "ancestor");
     let restore = format!("snapshot restore --yes /var/lib/data/usb/db {id}");
-    let running = containers(home, "app_db");
+    let running = containers(primary, "app_db");
     assert_eq!(running.len(), 1);
 
     former.shell("umount --lazy /var/lib/data/usb").ok();
     let refusal = skep(&lab, &restore).refused();
     assert!(refusal.contains("mount its disk"), "{refusal}");
-    assert_eq!(containers(home, "app_db"), running);
+    assert_eq!(containers(primary, "app_db"), running);
 
     former.shell(MOUNT).ok();
     skep(&lab, &restore).ok();
@@ -213,27 +214,29 @@ fn a_card_that_turns_read_only_is_reported_without_a_standby() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_standby_does_not_follow_the_empty_volume_that_replaces_a_pruned_one() {
-    let lab = boot("pruned-home", 2);
+    let lab = boot("pruned-primary", 2);
     form(&lab, 2);
-    let [home, standby] = [1, 2].map(|it| lab.host(it));
+    let [primary, standby] = [1, 2].map(|it| lab.host(it));
 
     let compose = r#"
 services:
   db: {image: "box:1", command: [stamps, /data], volumes: ["rows:/data"]}
 volumes: {rows: {x-standby: {every: 2s}}}
 "#;
-    home.write_file("/root/app.yml", compose.as_bytes());
+    primary.write_file("/root/app.yml", compose.as_bytes());
     skep(&lab, "node update --availability pause rasp2").ok();
     skep(&lab, "stack deploy -c /root/app.yml app").ok();
-    home.shell("docker run --rm -v app_rows:/data box:1 touch /data/row")
+    primary
+        .shell("docker run --rm -v app_rows:/data box:1 touch /data/row")
         .ok();
     skep(&lab, "node update --availability active rasp2").ok();
     wait_for_text(&lab, "status", "Nothing needs attention");
     skep(&lab, "stack stop app").ok();
 
-    home.shell(&format!("{PRUNE}; docker volume create app_rows"))
+    primary
+        .shell(&format!("{PRUNE}; docker volume create app_rows"))
         .ok();
-    wait_for_text(&lab, "volume inspect app_rows", "the home has no volume");
+    wait_for_text(&lab, "volume inspect app_rows", "the primary has no volume");
 
     skep(&lab, "volume failover --yes app_rows").ok();
     standby

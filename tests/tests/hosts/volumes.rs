@@ -133,7 +133,7 @@ fn a_database_stays_on_the_node_with_its_volume() {
         ])
         .ok();
     lab.wait_for("the task waits", WAIT_LIMIT, || {
-        task_error(manager).contains("not the home of volume")
+        task_error(manager).contains("not the primary of volume")
     });
     manager
         .skep(&["node", "update", "--availability", "active", host.name()])

@@ -37,7 +37,7 @@ pub(crate) struct Platform {
     pub(crate) name: &'static str,
     pub(crate) description: &'static str,
     /// The system of `rasp1`. `rasp3` has it too, because a standby needs a board with the same
-    /// kind of processor as its home.
+    /// kind of processor as its primary.
     pub(crate) first: System,
     /// The system of `rasp2`.
     pub(crate) second: System,

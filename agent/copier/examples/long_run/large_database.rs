@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn run(syncs: usize, folder: &Path, cgroup: Cgroup) -> Result<()> {
     let mut workload = Workload::start("sqlite", MEGABYTES, &folder.join(VOLUME), cgroup)?;
 
-    // A standby does not share the disk of its home.
+    // A standby does not share the disk of its primary.
     let standby = tempfile::tempdir()?;
     let replica = Replica::open(standby.path())?;
     let (near, far) = UnixStream::pair()?;

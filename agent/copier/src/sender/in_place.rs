@@ -1,4 +1,4 @@
-//! A backup needs a point on the home's own disks, which may have no room for a second copy.
+//! A backup needs a point on the primary's own disks, which may have no room for a second copy.
 //!
 //! So a file that is unlikely to change stays *in place*. The point has only a *stub* for it: a
 //! file of the same size without blocks, whose attributes make overlayfs read the original. What

@@ -15,7 +15,7 @@ use common::config::{Blob, ConfigContent, ConfigRef, ConfigSet, DeliveredConfig,
 use common::network::PublicKey;
 use common::network::map::NetworkMap;
 use common::task::assignment::Assignment;
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use overlay::WireGuardKeys;
 use runtime::files::{self, if_exists};
 use runtime::sealing::SecretsKey;
@@ -159,7 +159,7 @@ impl Store {
         self,
         mut snapshots: watch::Receiver<Snapshot>,
         mut maps: watch::Receiver<NetworkMap>,
-        home: watch::Sender<HomeReport>,
+        primary: watch::Sender<PrimaryReport>,
     ) {
         let mut save_at = None;
         loop {
@@ -183,7 +183,7 @@ impl Store {
             }
 
             let saved = snapshot.lease_version;
-            home.send_if_modified(|it| std::mem::replace(&mut it.lease_version, saved) != saved);
+            primary.send_if_modified(|it| std::mem::replace(&mut it.lease_version, saved) != saved);
         }
     }
 

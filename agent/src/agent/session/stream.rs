@@ -9,8 +9,8 @@ use common::Version;
 use common::config::{ConfigSet, Extent};
 use common::network::report::NetworkReport;
 use common::node::{DISTANT_HEARTBEAT_PERIOD, HEARTBEAT_PERIOD, Role};
-use common::volume::home_report::HomeReport;
 use common::volume::is_anonymous;
+use common::volume::primary_report::PrimaryReport;
 use common::{IdGen, NodeId, Timestamp, network::map::MapUpdate};
 use proto::limits;
 use proto::metadata::{LEADER, REPLACED};
@@ -203,8 +203,8 @@ impl Session {
             self.send_other_writers(&stream);
         }
 
-        if *self.home.borrow_and_update() != HomeReport::default() {
-            self.send_home(&stream);
+        if *self.primary.borrow_and_update() != PrimaryReport::default() {
+            self.send_primary(&stream);
         }
         if !self.replications.borrow_and_update().is_empty() {
             self.send_replications(&stream);
@@ -280,7 +280,7 @@ impl Session {
                     self.send_replications(&stream);
                 }
                 Ok(()) = self.network.changed(), if stream.has_room() => self.send_network(&stream),
-                Ok(()) = self.home.changed(), if stream.has_room() => self.send_home(&stream),
+                Ok(()) = self.primary.changed(), if stream.has_room() => self.send_primary(&stream),
                 Some(answer) = self.answers.recv(), if stream.has_room() => {
                     stream.send(agent_message::Of::Answer(answer));
                 }
@@ -346,9 +346,9 @@ impl Session {
         }));
     }
 
-    fn send_home(&mut self, stream: &Stream) {
-        let report = v1::HomeReport::from(&*self.home.borrow_and_update());
-        stream.send(agent_message::Of::Home(report));
+    fn send_primary(&mut self, stream: &Stream) {
+        let report = v1::PrimaryReport::from(&*self.primary.borrow_and_update());
+        stream.send(agent_message::Of::Primary(report));
     }
 
     fn send_replications(&mut self, stream: &Stream) {

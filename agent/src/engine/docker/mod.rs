@@ -332,7 +332,7 @@ impl ContainerEngine for Docker {
     async fn volumes(&self) -> EngineResult<NamedVolumes> {
         let mut volumes = self.local_volumes().await?;
 
-        // Other anonymous volumes may be from Docker Compose, and have a home since a takeover.
+        // Other anonymous volumes may be from Docker Compose, and have a primary since a takeover.
         volumes.retain(|it| !it.labels.contains_key(anonymous_volumes::LABEL));
         Ok(volume_files::look_into_all(volumes).await)
     }

@@ -12,7 +12,7 @@ use crate::replication::{Context, copies_folder, disks, free_bytes, on_host_thre
 use crate::replication::{FREE_BYTES_MIN, Inventory};
 use agent_core::replication::is_blocked;
 use common::volume::VolumeKind;
-use common::volume::home_report::DiskFailure;
+use common::volume::primary_report::DiskFailure;
 use common::volume::replication::{ReplicationOrder, ReplicationWork};
 use common::volume::snapshot::SnapshotContent;
 use common::{SnapshotId, WallTime};

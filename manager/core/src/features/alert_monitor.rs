@@ -178,11 +178,17 @@ fn is_explained(view: ClusterView<'_>, cause: &Cause) -> bool {
 }
 
 /// Whether tasks can use the volume again, or a user has given it up.
-fn is_at_home(view: ClusterView<'_>, problems: &BTreeMap<Cause, &Problem>, volume: &str) -> bool {
+fn is_on_primary(
+    view: ClusterView<'_>,
+    problems: &BTreeMap<Cause, &Problem>,
+    volume: &str,
+) -> bool {
     let name = VolumeName::new(volume);
     let has_problem = |kind| problems.contains_key(&(kind, volume.to_owned()));
 
-    view.state.home(&name).is_none_or(|it| view.state.is_up(it))
+    view.state
+        .primary(&name)
+        .is_none_or(|it| view.state.is_up(it))
         && view.state.check_not_moving(&name).is_ok()
         && !has_problem(ProblemKind::FailoverPossible)
         && !has_problem(ProblemKind::DataMissing)
@@ -207,7 +213,7 @@ fn is_unchanged(
         kind,
         ProblemKind::FailoverPossible | ProblemKind::DataMissing
     );
-    if awaits_operation && is_under_way || awaits_data && !is_at_home(view, problems, subject) {
+    if awaits_operation && is_under_way || awaits_data && !is_on_primary(view, problems, subject) {
         return true;
     }
 

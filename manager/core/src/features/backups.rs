@@ -75,7 +75,7 @@ fn running_task<'a>(
     group: &'a VolumeGroup,
     service: ServiceId,
 ) -> Option<&'a Arc<Task>> {
-    let mut tasks = volume_groups::tasks_using(state, group.home, &group.volumes);
+    let mut tasks = volume_groups::tasks_using(state, group.primary, &group.volumes);
     tasks.find(|it| it.service == service && it.is_live() && it.status.state == TaskState::Running)
 }
 
@@ -169,7 +169,7 @@ fn plan_volumes(
     let group = state.group_for_snapshot(volume).ok_or_else(Box::default)?;
 
     let mut volumes = &group.volumes - &state.backups().excluded;
-    volumes.retain(|it| state.phase_on(it, group.home) == Some(VolumeHolderPhase::Kept));
+    volumes.retain(|it| state.phase_on(it, group.primary) == Some(VolumeHolderPhase::Present));
     if volumes.is_empty() {
         return Err(Box::default());
     }
@@ -177,14 +177,14 @@ fn plan_volumes(
     if group.operation(state).is_some() {
         return Err(PartResult::failed("it is being moved or restored").into());
     }
-    if !state.is_up(group.home) {
-        let home = state.holder_name(volume, group.home);
-        return Err(PartResult::failed(format!("{home} is down")).into());
+    if !state.is_up(group.primary) {
+        let primary = state.holder_name(volume, group.primary);
+        return Err(PartResult::failed(format!("{primary} is down")).into());
     }
 
-    let with_instance = |it: &VolumeName| Some((it.clone(), state.instance_on(it, group.home)?));
+    let with_instance = |it: &VolumeName| Some((it.clone(), state.instance_on(it, group.primary)?));
 
-    assignment.node = group.home;
+    assignment.node = group.primary;
     assignment.job.work = BackupWork::SaveVolumes(VolumesToSave {
         volumes: volume_groups::outermost(&volumes).cloned().collect(),
         instances: volumes.iter().filter_map(with_instance).collect(),

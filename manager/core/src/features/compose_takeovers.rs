@@ -134,6 +134,6 @@ fn has_stored_services(state: &State, stack: &Name) -> bool {
 
 fn has_data_moved(state: &State, takeover: &ComposeTakeover) -> bool {
     let project = &takeover.project;
-    let mut homes = project.volumes.iter().filter_map(|it| state.home(it));
-    homes.any(|it| it != project.node)
+    let mut primaries = project.volumes.iter().filter_map(|it| state.primary(it));
+    primaries.any(|it| it != project.node)
 }

@@ -193,13 +193,14 @@ fn after_changes(
     Ok(trial.cluster)
 }
 
-/// Returns the nodes that are up. Managers and homes come first, in case the budget does not last.
+/// Returns the nodes that are up. Managers and primaries come first, in case the budget does not
+/// last.
 fn nodes_by_risk(cluster: &ClusterCopy) -> Vec<NodeId> {
     let state = &cluster.state;
-    let homes: BTreeSet<NodeId> = state.volumes().filter_map(|it| it.home_node()).collect();
+    let primaries: BTreeSet<NodeId> = state.volumes().filter_map(|it| it.primary_node()).collect();
 
     let mut nodes: Vec<NodeId> = state.nodes().map(|it| it.id).collect();
     nodes.retain(|it| state.is_up(*it));
-    nodes.sort_by_key(|it| Reverse((cluster.managers.voters.contains(it), homes.contains(it))));
+    nodes.sort_by_key(|it| Reverse((cluster.managers.voters.contains(it), primaries.contains(it))));
     nodes
 }

@@ -94,7 +94,7 @@ impl SpareCopies {
         self.0
             .retain(|_, it| now.since(it.latest) < 2 * BACKOFF_MAX);
 
-        // A standby is of little use if its image was only on the home.
+        // A standby is of little use if its image was only on the primary.
         let mut for_standbys = ImageCopy::for_replications(state, reported).into_iter();
         let copy = for_standbys
             .find(|it| self.may_try(it.node, &it.image, now))

@@ -2,7 +2,7 @@
 
 use crate::planner::anonymous_volumes;
 use crate::state::State;
-use crate::state::homes::{self, Tie};
+use crate::state::primaries::{self, Tie};
 use crate::state::task_ports;
 use common::network::Protocol;
 use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
@@ -155,18 +155,18 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
 
 /// The planner has seen these volumes, but a user can remove them before the container exists.
 fn volume_instances(state: &State, task: &Task) -> BTreeMap<VolumeName, VolumeInstance> {
-    let instance_at_home = |name: VolumeName| {
-        let home = state
-            .home(&name)
+    let instance_on_primary = |name: VolumeName| {
+        let primary = state
+            .primary(&name)
             .filter(|it| task.placement.node() == Some(*it))?;
-        let instance = state.instance_on(&name, home)?;
+        let instance = state.instance_on(&name, primary)?;
         Some((name, instance))
     };
 
-    homes::volumes_of_task(state, task)
+    primaries::volumes_of_task(state, task)
         .into_iter()
-        .filter(|it| it.tie == Tie::Home)
-        .filter_map(|it| instance_at_home(it.name))
+        .filter(|it| it.tie == Tie::Primary)
+        .filter_map(|it| instance_on_primary(it.name))
         .collect()
 }
 

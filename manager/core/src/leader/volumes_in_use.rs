@@ -4,7 +4,7 @@
 //! while it is stopped, waits for something, or its data moves.
 
 use crate::state::outcome::Event;
-use crate::state::{State, homes};
+use crate::state::{State, primaries};
 use common::service::Service;
 use common::volume::{VolumeKind, VolumeName};
 use common::{NodeId, ServiceId};
@@ -81,7 +81,7 @@ impl VolumesInUse {
 }
 
 fn named_volumes(state: &State, service: &Service) -> BTreeSet<VolumeName> {
-    let volumes = homes::volumes_of_service(state, service).into_iter();
+    let volumes = primaries::volumes_of_service(state, service).into_iter();
     let names = volumes.map(|it| it.name);
     names.filter(|it| it.kind() == VolumeKind::Named).collect()
 }

@@ -1,15 +1,16 @@
 //! Anonymous volumes, such as the `VOLUME /data` of an image that the service does not mount.
 //!
-//! Those of the first replica are [named volumes](common::volume::anonymous), and get a home like
-//! any other. For that, the state must have the volumes of the image, which only nodes can report.
+//! Those of the first replica are [named volumes](common::volume::anonymous), and get a primary
+//! like any other. For that, the state must have the volumes of the image, which only nodes can
+//! report.
 //!
-//! Those of several replicas have no home. As under `docker compose up`, the next container of a
+//! Those of several replicas have no primary. As under `docker compose up`, the next container of a
 //! slot gets those of the previous one: it prefers their node, but a failover leaves them behind.
 
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::change::Change;
-use crate::state::homes;
+use crate::state::primaries;
 use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Slot, Task};
 use common::volume::{VolumeName, anonymous};
@@ -51,8 +52,8 @@ pub(super) fn record_those_of_image(draft: &mut Draft<'_>, service: &Service) {
     // commit that lets it create its container, or it would start beside an empty volume.
     let is_elsewhere = |path: &String| {
         let name = VolumeName::new(anonymous::name(service.spec.name.as_str(), path));
-        let home = state.home(&name);
-        home.is_some() && home != task.placement.node()
+        let primary = state.primary(&name);
+        primary.is_some() && primary != task.placement.node()
     };
     if service.spec.has_single_replica() && paths.iter().any(is_elsewhere) {
         draft.raise_desired(task.id, DesiredState::Shutdown);
@@ -79,7 +80,7 @@ pub(super) fn node_with_unrecorded(draft: &Draft<'_>, service: &Service) -> Opti
         let volumes = draft.reported.volumes_of(*node);
         let next = volumes.and_then(|it| it.range::<String, _>(&prefix..).next());
         next.is_some_and(|(name, _)| {
-            name.starts_with(&prefix) && draft.state.home(&VolumeName::new(name)).is_none()
+            name.starts_with(&prefix) && draft.state.primary(&VolumeName::new(name)).is_none()
         })
     };
     draft.nodes().map(|it| it.id).find(has_some)
@@ -103,7 +104,7 @@ pub(crate) fn tasks_with_names(
     })
 }
 
-/// Returns the node of the last task, for each slot whose anonymous volumes have no home.
+/// Returns the node of the last task, for each slot whose anonymous volumes have no primary.
 pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Slot, NodeId> {
     let mut specs = service
         .history
@@ -117,7 +118,7 @@ pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Sl
     let has_volumes = |task: &&Task| {
         task.ran.is_some()
             && task.desired != DesiredState::Remove
-            && has_some_without_home(draft.state, service, task)
+            && has_some_without_primary(draft.state, service, task)
     };
     let mut tasks: Vec<&Task> = draft.tasks_of(service.id).filter(has_volumes).collect();
 
@@ -129,12 +130,12 @@ pub(crate) fn nodes_by_slot(draft: &Draft<'_>, service: &Service) -> BTreeMap<Sl
         .collect()
 }
 
-fn has_some_without_home(state: &State, service: &Service, task: &Task) -> bool {
+fn has_some_without_primary(state: &State, service: &Service, task: &Task) -> bool {
     let spec = service.task_spec(task.template);
 
     let mut targets = service.anonymous_volumes(spec);
-    for volume in homes::volumes(state, service, spec, task.slot) {
-        if volume.tie.sets_home() {
+    for volume in primaries::volumes(state, service, spec, task.slot) {
+        if volume.tie.sets_primary() {
             targets.remove(volume.source.target);
         }
     }

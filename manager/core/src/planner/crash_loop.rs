@@ -2,7 +2,7 @@
 //! tasks at growing intervals. It is derived from the slot's history, as is the first failure.
 
 use crate::planner::scheduler::stack_affinity;
-use crate::state::homes;
+use crate::state::primaries;
 use common::node::{Availability, Node};
 use common::service::Service;
 use common::task::{DesiredState, Failure, Task};
@@ -35,7 +35,7 @@ pub(crate) fn next_start<'a>(
     // An application must be back after the fourth power cut as fast as after the first, unless it
     // has other replicas that serve meanwhile.
     let is_irreplaceable =
-        homes::has_sources(service, &service.spec.task) || stack_affinity::is_single(service);
+        primaries::has_sources(service, &service.spec.task) || stack_affinity::is_single(service);
     let has_lost_power = |task: &&Task| {
         task.desired <= DesiredState::Running
             && task.status.failure == Some(Failure::MachineRestarted)
@@ -47,7 +47,7 @@ pub(crate) fn next_start<'a>(
     // The same holds for a failover after power cuts, or together with data. That is no task
     // which rushes from node to node: it has waited for a user, or for `failover_after`.
     let has_data =
-        stack_affinity::is_single(service) && homes::has_sources(service, &service.spec.task);
+        stack_affinity::is_single(service) && primaries::has_sources(service, &service.spec.task);
     let follows_power_cuts = is_irreplaceable && recent.iter().any(has_lost_power);
     if last.desired > DesiredState::Running && (has_data || follows_power_cuts) {
         return None;

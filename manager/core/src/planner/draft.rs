@@ -5,7 +5,7 @@ use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::ReportedState;
 use crate::state::apply::{place_task, set_state};
 use crate::state::change::Change;
-use crate::state::homes::TaskVolume;
+use crate::state::primaries::TaskVolume;
 use crate::state::{Load, State};
 use common::node::{Node, NodeDescription, NodeKind, NodeState, NodeStatus};
 use common::service::{Service, TaskSpec};
@@ -38,8 +38,8 @@ pub struct Draft<'a> {
     wake_at: Option<Timestamp>,
     /// Prepared tasks that must not start yet.
     waiting: BTreeMap<TaskId, PendingReason>,
-    /// The homes that follow from the placements of this plan.
-    new_homes: BTreeMap<VolumeName, NodeId>,
+    /// The primaries that follow from the placements of this plan.
+    new_primaries: BTreeMap<VolumeName, NodeId>,
     /// The volumes about which the placements need reports.
     inspected: BTreeSet<VolumeName>,
 }
@@ -71,7 +71,7 @@ impl<'a> Draft<'a> {
             others: Vec::new(),
             wake_at: None,
             waiting: BTreeMap::new(),
-            new_homes: BTreeMap::new(),
+            new_primaries: BTreeMap::new(),
             inspected: BTreeSet::new(),
         }
     }
@@ -332,27 +332,27 @@ impl<'a> Draft<'a> {
         self.nodes.insert(id, node);
     }
 
-    pub(crate) fn home(&self, volume: &VolumeName) -> Option<NodeId> {
+    pub(crate) fn primary(&self, volume: &VolumeName) -> Option<NodeId> {
         self.state
-            .home(volume)
-            .or_else(|| self.new_homes.get(volume).copied())
+            .primary(volume)
+            .or_else(|| self.new_primaries.get(volume).copied())
     }
 
-    /// Whether the homes of these volumes allow a task on the node.
-    pub(crate) fn homes_allow(&self, volumes: &[TaskVolume<'_>], node: NodeId) -> bool {
+    /// Whether the primaries of these volumes allow a task on the node.
+    pub(crate) fn primaries_allow(&self, volumes: &[TaskVolume<'_>], node: NodeId) -> bool {
         volumes
             .iter()
-            .all(|it| it.allows(node, self.home(&it.name)))
+            .all(|it| it.allows(node, self.primary(&it.name)))
     }
 
-    /// Notes the home for the rest of this plan. It is no change of its own, because the state
-    /// machine derives the home from the placement.
-    pub(crate) fn set_home(&mut self, volume: &VolumeName, node: NodeId) {
-        self.new_homes.insert(volume.clone(), node);
+    /// Notes the primary for the rest of this plan. It is no change of its own, because the state
+    /// machine derives the primary from the placement.
+    pub(crate) fn set_primary(&mut self, volume: &VolumeName, node: NodeId) {
+        self.new_primaries.insert(volume.clone(), node);
     }
 
-    pub(crate) fn has_new_homes(&self) -> bool {
-        !self.new_homes.is_empty()
+    pub(crate) fn has_new_primaries(&self) -> bool {
+        !self.new_primaries.is_empty()
     }
 
     /// Asks the nodes whether they have the volume. Returns since when the leader has been asking.

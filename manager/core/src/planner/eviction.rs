@@ -3,7 +3,7 @@
 use crate::planner::draft::Draft;
 use crate::planner::reported_state::ReportedState;
 use crate::planner::{anonymous_volumes, scheduler, scheduler::TaskGroup, sidecars};
-use crate::state::homes;
+use crate::state::primaries;
 use common::node::{Availability, DownReason, Node, NodeState};
 use common::service::Service;
 use common::task::{DesiredState, Task, TaskState};
@@ -135,7 +135,7 @@ pub(super) fn job_waits_until(draft: &Draft<'_>, node: &Node) -> Option<Timestam
 /// pinned to a volume on the node.
 fn can_move(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) -> bool {
     let is_pinned = task.desired == DesiredState::Running
-        && homes::pinning_volume(draft.state, task, node.id).is_some();
+        && primaries::pinning_volume(draft.state, task, node.id).is_some();
     !service.spec.mode.is_per_node() && !is_pinned
 }
 
@@ -145,7 +145,7 @@ fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node: &Node) ->
     // The task's own template counts, because an update handles new constraints of the service.
     let constraints = &service.task_spec(task.template).constraints;
     let no_longer_fits = !constraints.iter().all(|it| it.matches(&node.attributes()))
-        || homes::forbidding_volume(draft.state, task, node.id).is_some()
+        || primaries::forbidding_volume(draft.state, task, node.id).is_some()
         || sidecars::must_leave(draft, service, task, node.id);
     let is_given_up = is_stuck(draft.reported, task, draft.now.at)
         && can_move(draft, service, task, node)
@@ -182,8 +182,8 @@ fn starts_sooner_elsewhere(draft: &Draft<'_>, service: &Service, task: &Task, no
     best.is_some_and(|it| draft.reported.overload(it).is_none())
 }
 
-/// Whether the node has anonymous volumes of the task that have no home. Only a failure of the node
-/// is a reason to start without them.
+/// Whether the node has anonymous volumes of the task that have no primary. Only a failure of the
+/// node is a reason to start without them.
 pub(crate) fn has_data_on(draft: &Draft<'_>, service: &Service, task: &Task, node: NodeId) -> bool {
     anonymous_volumes::nodes_by_slot(draft, service).get(&task.slot) == Some(&node)
 }

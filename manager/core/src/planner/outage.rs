@@ -8,7 +8,7 @@ use crate::planner::eviction::{self, Failover, RECONNECT_WAIT};
 use crate::planner::memory;
 use crate::planner::replacements::{Replacements, left_behind, unreachable_nodes};
 use crate::planner::scheduler::{self, TaskGroup};
-use crate::state::homes;
+use crate::state::primaries;
 use common::node::{DownReason, NetworkFault, Node, NodeState};
 use common::task::{DesiredState, Slot, Task, TaskState};
 use common::{NodeId, ServiceId, Timestamp, Version};
@@ -158,10 +158,10 @@ fn evict_where_there_is_room(draft: &mut Draft<'_>, due: Vec<&Task>) -> Replacem
         };
 
         let group = TaskGroup::of(service, template);
-        let volumes = homes::volumes(draft.state, service, group.spec, tasks[0].slot);
+        let volumes = primaries::volumes(draft.state, service, group.spec, tasks[0].slot);
         let has_room = |node: &Node| {
             free_nodes.contains(&node.id)
-                && draft.homes_allow(&volumes, node.id)
+                && draft.primaries_allow(&volumes, node.id)
                 && memory::has_room(draft, node, group.spec)
         };
         let nodes = scheduler::best_nodes(draft, group, tasks.len().min(share), has_room);

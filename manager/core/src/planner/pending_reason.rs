@@ -57,7 +57,7 @@ pub enum Refusal {
     #[error("with port {port}/{} in use by another task", .protocol.as_str())]
     PortTaken { port: u16, protocol: Protocol },
     /// `on` contains the names of the nodes with the data.
-    #[error("not the home of {} (it is on {on})", volume.describe())]
+    #[error("not the primary of {} (it is on {on})", volume.describe())]
     VolumeOnOtherNode { volume: VolumeName, on: String },
     #[error(
         "missing {} (is its disk mounted? `skep why` shows how else to go on)",
@@ -72,7 +72,7 @@ pub enum Refusal {
     VolumeInUse,
     #[error("waiting until {} has moved to {to}", volume.describe())]
     VolumeMoving { volume: VolumeName, to: String },
-    /// The node would become the home of a volume that this service needs too.
+    /// The node would become the primary of a volume that this service needs too.
     #[error("unsuitable for {service}, which needs the same volumes")]
     UnsuitableForGroup { service: Name },
     #[error("without the network {0}")]

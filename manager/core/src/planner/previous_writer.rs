@@ -6,7 +6,7 @@
 use crate::planner::dependencies::removing_services;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;
-use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::primaries::{self, TaskVolume, Tie};
 use common::NodeId;
 use common::service::{Mode, Service};
 use common::task::{DesiredState, Task};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// Whether a task with this volume waits until the previous one on its node has stopped.
 pub(crate) fn is_guarded(service: &Service, volume: &TaskVolume<'_>) -> bool {
     match volume.tie {
-        Tie::Home => volume.source.is_writable,
+        Tie::Primary => volume.source.is_writable,
         Tie::EachNode => volume.is_written_data() && !service.spec.mode.is_job(),
         // Replicas expect other writers there. A single one is at-most-one, unless a user objects.
         Tie::Shared => volume.is_written_data() && service.spec.mode == Mode::Global,
@@ -51,7 +51,7 @@ pub(crate) fn nodes(draft: &Draft<'_>, service: &Service, task: &Task) -> BTreeS
 pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) -> Vec<&'a Task> {
     let state = draft.state;
     let spec = service.task_spec(task.template);
-    let mut written = homes::volumes(state, service, spec, task.slot);
+    let mut written = primaries::volumes(state, service, spec, task.slot);
     written.retain(|it| is_guarded(service, it));
 
     let has_anonymous = !service.anonymous_volumes(spec).is_empty();
@@ -60,7 +60,7 @@ pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) ->
     }
 
     let writes_too = |other: &Task| {
-        let mut theirs = homes::volumes_of_task(state, other).into_iter();
+        let mut theirs = primaries::volumes_of_task(state, other).into_iter();
         theirs.any(|it| it.source.is_writable && written.iter().any(|own| own.name == it.name))
     };
 
@@ -86,18 +86,18 @@ pub(crate) fn tasks<'a>(draft: &'a Draft<'_>, service: &Service, task: &Task) ->
         let is_left_over = |other: &&Task| {
             other.service != service.id
                 && !other.status.state.is_terminal()
-                && homes::volumes_of_task(state, other).iter().any(is_it)
+                && primaries::volumes_of_task(state, other).iter().any(is_it)
                 && draft
                     .service(other.service)
-                    .is_some_and(|it| !homes::volumes_of_service(state, it).iter().any(is_it))
+                    .is_some_and(|it| !primaries::volumes_of_service(state, it).iter().any(is_it))
         };
 
-        let on_home = state
-            .home(&volume.name)
+        let on_primary = state
+            .primary(&volume.name)
             .into_iter()
             .flat_map(|it| state.tasks_on(it));
         previous.extend(
-            on_home
+            on_primary
                 .filter_map(|it| draft.task(it.id))
                 .filter(is_left_over),
         );

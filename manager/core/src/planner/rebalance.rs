@@ -13,7 +13,7 @@ use crate::planner::scheduler::spread::{Move, Spread};
 use crate::planner::scheduler::{TaskGroup, stack_affinity};
 use crate::state::addresses::fixed_addresses;
 use crate::state::change::Change;
-use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::primaries::{self, TaskVolume, Tie};
 use crate::state::rebalancing::RebalancingChange;
 use crate::state::{State, lookup};
 use common::container::{Access, ContainerNetwork, Mount, MountSource};
@@ -64,7 +64,7 @@ impl Rebalancer {
         };
 
         let spec = &service.spec;
-        if spec.stack.is_some() && homes::has_sources(service, &spec.task) {
+        if spec.stack.is_some() && primaries::has_sources(service, &spec.task) {
             let members = state
                 .active_services()
                 .filter(|it| it.spec.stack == spec.stack);
@@ -144,7 +144,7 @@ fn is_stateless(draft: &Draft<'_>, service: &Service) -> bool {
     let is_on_all_nodes =
         |it: &TaskVolume<'_>| it.tie == Tie::Shared || it.policy == Some(VolumePolicy::None);
     let has_anonymous_volumes = !service.anonymous_volumes(task).is_empty();
-    let volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT);
+    let volumes = primaries::volumes(draft.state, service, task, primaries::FIRST_SLOT);
 
     let has_own_address = !task.host_ports.is_empty()
         || task.container.network == ContainerNetwork::Host

@@ -119,7 +119,7 @@ pub(crate) fn decide(
     operation: &VolumeOperation,
 ) -> Decision {
     let is_its_group =
-        |it: &&VolumeGroup| it.home == operation.source && it.volumes == operation.volumes;
+        |it: &&VolumeGroup| it.primary == operation.source && it.volumes == operation.volumes;
     let group = groups.iter().find(is_its_group);
 
     match operation.kind {
@@ -189,7 +189,7 @@ fn plan_group(
     }
 
     let mut times = Vec::new();
-    let is_primary_up = is_up(draft, group.home);
+    let is_primary_up = is_up(draft, group.primary);
     if is_primary_up {
         times.extend(lag::record(draft, group));
     }
@@ -254,7 +254,7 @@ fn drain_if_empty(draft: &mut Draft<'_>, groups: &[VolumeGroup], id: NodeId) {
     }
     if groups
         .iter()
-        .any(|it| it.home == id && !it.services.is_empty())
+        .any(|it| it.primary == id && !it.services.is_empty())
     {
         return draft.push(OperationChange::GiveUpDrain(id).into());
     }

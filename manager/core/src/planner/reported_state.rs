@@ -2,7 +2,7 @@
 //! send it to the new leader.
 
 mod deliveries;
-mod homes;
+mod primaries;
 mod replications;
 mod traffic;
 
@@ -66,7 +66,7 @@ pub struct ReportedState {
     task_loads: BTreeMap<TaskId, Samples>,
     traffic: BTreeMap<ServiceId, traffic::ReportedTraffic>,
     overloads: BTreeMap<NodeId, Overload>,
-    homes: BTreeMap<NodeId, homes::Received>,
+    primaries: BTreeMap<NodeId, primaries::Received>,
     replications: BTreeMap<SnapshotId, replications::Received>,
     inventories: BTreeMap<NodeId, Inventory>,
 }
@@ -456,7 +456,7 @@ impl ReportedState {
         self.forget_images(node);
         self.forget_volumes(node);
         self.forget_paths(node);
-        self.forget_home(node);
+        self.forget_primary(node);
         self.networks.remove(&node);
         self.clock_offset_millis.remove(&node);
         self.node_loads.remove(&node);

@@ -16,7 +16,7 @@ use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::restart::Restart;
 use crate::planner::update_policy::{order, policy};
 use crate::planner::{at_most_one, previous_writer};
-use crate::state::homes;
+use crate::state::primaries;
 use crate::state::restore_points::has_other_image;
 use common::service::Service;
 use common::service::update::UpdateOrder;
@@ -305,10 +305,10 @@ impl SlotReconciler<'_, '_> {
             return false;
         }
 
-        let volumes = homes::volumes(state, service, &service.spec.task, slot);
+        let volumes = primaries::volumes(state, service, &service.spec.task, slot);
         let has_own_data = volumes
             .iter()
-            .any(|it| it.tie.sets_home() && it.is_written_data());
+            .any(|it| it.tie.sets_primary() && it.is_written_data());
 
         // An application also migrates the database of another service.
         has_own_data || state.point_before_upgrade_of(service).is_some()

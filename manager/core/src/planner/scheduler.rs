@@ -23,7 +23,7 @@ use crate::planner::replacements::{self, Replacements};
 use crate::planner::{
     anonymous_volumes, at_most_one, dependencies, memory, sidecars, update_policy,
 };
-use crate::state::{Load, homes};
+use crate::state::{Load, primaries};
 use candidate::{Candidate, index_of};
 use common::node::Node;
 use common::service::Service;
@@ -67,9 +67,9 @@ pub(crate) fn place(
 /// Returns how many more tasks of the service the nodes can take, up to `limit`.
 pub(crate) fn room(draft: &Draft<'_>, service: &Service, limit: u32) -> u32 {
     let group = TaskGroup::of(service, service.template);
-    let volumes = homes::volumes(draft.state, service, group.spec, homes::SECOND_SLOT);
+    let volumes = primaries::volumes(draft.state, service, group.spec, primaries::SECOND_SLOT);
     let mut candidates = candidates(draft, &draft.loads(), group);
-    candidates.retain(|it| draft.homes_allow(&volumes, it.node));
+    candidates.retain(|it| draft.primaries_allow(&volumes, it.node));
 
     let mut room = 0;
     for mut candidate in candidates {
@@ -152,14 +152,14 @@ impl Placer<'_, '_> {
         let mut ranking = Ranking::default();
         let mut previous_nodes = anonymous_volumes::nodes_by_slot(self.draft, group.service);
         if let Some(node) = anonymous_volumes::node_with_unrecorded(self.draft, group.service) {
-            previous_nodes.insert(homes::FIRST_SLOT, node);
+            previous_nodes.insert(primaries::FIRST_SLOT, node);
         }
         // Only updates need this, so it is computed at its first use.
         let mut live_tasks = None;
         let mut alike = Vec::new();
 
-        // The first slot chooses a new home, which further replicas may share.
-        if homes::has_sources(group.service, group.spec) {
+        // The first slot chooses a new primary, which further replicas may share.
+        if primaries::has_sources(group.service, group.spec) {
             tasks.sort_by_key(|it| self.draft.task(*it).map(|task| task.slot));
         }
 
@@ -180,13 +180,14 @@ impl Placer<'_, '_> {
                 ranking.update(&candidates, index);
             }
 
-            let volumes = homes::volumes(self.draft.state, group.service, group.spec, task.slot);
+            let volumes =
+                primaries::volumes(self.draft.state, group.service, group.spec, task.slot);
             let data = TaskData {
                 group,
                 task: task.clone(),
-                created_directories: homes::created_directories(self.draft.state, &volumes),
+                created_directories: primaries::created_directories(self.draft.state, &volumes),
                 volumes,
-                of_sidecars: sidecars::homeless_volumes(self.draft, group.service),
+                of_sidecars: sidecars::unplaced_volumes(self.draft, group.service),
                 previous_node: previous_nodes.get(&task.slot).copied(),
             };
 
@@ -342,7 +343,12 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     zones::annotate(draft, group, &mut candidates);
     stack_affinity::annotate(draft, group, &mut candidates);
     images::annotate(draft, group, &mut candidates);
-    let volumes = homes::volumes(draft.state, group.service, group.spec, homes::FIRST_SLOT);
+    let volumes = primaries::volumes(
+        draft.state,
+        group.service,
+        group.spec,
+        primaries::FIRST_SLOT,
+    );
     volume_affinity::annotate_removals(draft, &volumes, &mut candidates);
     volume_affinity::annotate_only_choice(draft, group, &volumes, &mut candidates);
     exclusive::annotate(draft, group.spec, &mut candidates);

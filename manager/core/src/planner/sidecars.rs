@@ -6,7 +6,7 @@ use crate::planner::anonymous_volumes;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::filter;
-use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use crate::state::primaries::{self, FIRST_SLOT, TaskVolume, Tie};
 use crate::state::sidecars::can_own_network;
 use common::NodeId;
 use common::node::Node;
@@ -43,9 +43,9 @@ pub(crate) fn must_leave(draft: &Draft<'_>, service: &Service, task: &Task, node
     task.network_owner.is_some_and(has_ended) || excluded_sidecar(draft, service, node).is_some()
 }
 
-/// Returns the volumes of the service's sidecars that have no home yet. A node may have their data
-/// from before skep, so the owner is placed as if they were its own.
-pub(crate) fn homeless_volumes<'a>(
+/// Returns the volumes of the service's sidecars that have no primary yet. A node may have their
+/// data from before skep, so the owner is placed as if they were its own.
+pub(crate) fn unplaced_volumes<'a>(
     draft: &Draft<'a>,
     owner: &'a Service,
 ) -> Vec<(&'a Service, VolumeName)> {
@@ -57,11 +57,11 @@ pub(crate) fn homeless_volumes<'a>(
         return Vec::new();
     }
 
-    // An owner with a home has no choice.
-    if tied_volumes(draft, owner).any(|it| draft.home(&it.name).is_some()) {
+    // An owner with a primary has no choice.
+    if tied_volumes(draft, owner).any(|it| draft.primary(&it.name).is_some()) {
         return Vec::new();
     }
-    volumes.retain(|(_, name)| draft.home(name).is_none());
+    volumes.retain(|(_, name)| draft.primary(name).is_none());
     volumes
 }
 
@@ -101,14 +101,14 @@ fn has_own_data(draft: &Draft<'_>, owner: &Service, node: NodeId) -> bool {
 
 /// Considers only what lasts: constraints and data.
 fn suits(draft: &Draft<'_>, service: &Service, node: &Node) -> bool {
-    let mut homes = tied_volumes(draft, service).filter_map(|it| draft.home(&it.name));
-    filter::check_constraints(node, &service.spec.task).is_ok() && homes.all(|it| it == node.id)
+    let mut primaries = tied_volumes(draft, service).filter_map(|it| draft.primary(&it.name));
+    filter::check_constraints(node, &service.spec.task).is_ok() && primaries.all(|it| it == node.id)
 }
 
 fn tied_volumes<'a>(
     draft: &Draft<'_>,
     service: &'a Service,
 ) -> impl Iterator<Item = TaskVolume<'a>> + use<'a> {
-    let volumes = homes::volumes(draft.state, service, &service.spec.task, FIRST_SLOT);
-    volumes.into_iter().filter(|it| it.tie == Tie::Home)
+    let volumes = primaries::volumes(draft.state, service, &service.spec.task, FIRST_SLOT);
+    volumes.into_iter().filter(|it| it.tie == Tie::Primary)
 }

@@ -3,7 +3,7 @@
 use crate::planner::draft::Draft;
 use crate::planner::{anonymous_volumes, previous_writer};
 use crate::state::addresses::fixed_addresses;
-use crate::state::homes;
+use crate::state::primaries;
 use common::service::update::{Update, UpdateOrder, UpdatePolicy};
 use common::service::{RestartCondition, Service};
 use common::task::{DesiredState, Failure, Task, TaskState};
@@ -44,7 +44,8 @@ fn may_overlap(draft: &Draft<'_>, service: &Service) -> bool {
         return false;
     }
 
-    let mut volumes = homes::volumes(draft.state, service, task, homes::FIRST_SLOT).into_iter();
+    let mut volumes =
+        primaries::volumes(draft.state, service, task, primaries::FIRST_SLOT).into_iter();
     if task.at_most_one || volumes.any(|it| previous_writer::is_guarded(service, &it)) {
         return false;
     }

@@ -3,7 +3,7 @@
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes::{self, Tie};
+use crate::state::primaries::{self, Tie};
 use common::node::Node;
 use common::task::Task;
 use common::volume::{
@@ -121,7 +121,7 @@ fn created_by_tasks(draft: &Draft<'_>, node: NodeId) -> BTreeSet<VolumeName> {
     let tasks = state
         .tasks_on(node)
         .filter(|it| draft.task(it.id).is_some());
-    let mounted = tasks.flat_map(|it| homes::volumes_of_task(state, it));
+    let mounted = tasks.flat_map(|it| primaries::volumes_of_task(state, it));
 
     let local = mounted.filter(|it| it.name.kind() == VolumeKind::Named && it.tie != Tie::Shared);
     let is_new = |name: &VolumeName| {

@@ -163,7 +163,7 @@ pub(super) fn restorable(
     let backup = find_snapshot(state, name, given)?;
     let target = match &given.node {
         Some(node) => lookup::node(state, node)?.id,
-        None => state.home(name).unwrap_or(backup.node),
+        None => state.primary(name).unwrap_or(backup.node),
     };
 
     if state.node(target).is_none() {
@@ -222,7 +222,7 @@ fn find_snapshot<'a>(
     }
 }
 
-/// For a restored cluster: each home gets the volumes that it lacks from their newest snapshot.
+/// For a restored cluster: each primary gets the volumes that it lacks from their newest snapshot.
 /// Returns the changes, and sentences that describe them.
 pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Change>, Vec<String>) {
     let mut changes = Vec::new();
@@ -232,7 +232,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
         .iter()
         .filter(|it| !it.is_busy(state))
     {
-        let home = state.holder_name(group.name(), group.home);
+        let primary = state.holder_name(group.name(), group.primary);
 
         // Once tasks have written to the snapshot's data, the two histories cannot be joined.
         if let Some(standby) = group.standbys(state).next() {
@@ -240,7 +240,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
             let node = node_name(state, standby.node);
             summary.push(format!(
                 "{name} is not restored yet, because its standby on {node} may be newer than the \
-                 backup. If {home} lacks the data, its tasks wait until you choose: `skep volume \
+                 backup. If {primary} lacks the data, its tasks wait until you choose: `skep volume \
                  failover {name}` if {node} still has its disk, or else `skep snapshot restore \
                  --node NODE {name}`."
             ));
@@ -252,13 +252,13 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
         // Volumes that have joined the group since may be in snapshots of their own.
         for snapshot in state.backups().snapshots.iter().rev() {
             let volumes = saved_in(&snapshot.volumes, &left);
-            if volumes.is_empty() || state.node(group.home).is_none() {
+            if volumes.is_empty() || state.node(group.primary).is_none() {
                 continue;
             }
             left = &left - &volumes;
 
             let time = rfc3339(snapshot.time);
-            summary.push(format!("{home} gets {} as of {time}.", list(&volumes)));
+            summary.push(format!("{primary} gets {} as of {time}.", list(&volumes)));
             for doubt in doubts(snapshot, &volumes) {
                 summary.push(format!("Warning: {doubt}."));
             }
@@ -279,14 +279,14 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
                 id: ids.snapshot(),
                 kind: OperationKind::Restore(restore),
                 volumes,
-                target: group.home,
+                target: group.primary,
                 epoch: 0,
             }));
         }
 
         if !left.is_empty() {
             summary.push(format!(
-                "Not restored: {} on {home}. If it is lost, tasks wait for `skep volume rm --forget`.",
+                "Not restored: {} on {primary}. If it is lost, tasks wait for `skep volume rm --forget`.",
                 list(&left)
             ));
         }

@@ -75,7 +75,7 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         );
     }
 
-    if state.volumes().any(|it| it.home.is_some()) {
+    if state.volumes().any(|it| it.primary.is_some()) {
         summary.push(
             "If a volume has moved since, its newer data becomes a snapshot: see `skep snapshot \
              ls`."
@@ -111,7 +111,7 @@ impl Recovered {
         self.state.keep_only_key(self.node, key);
     }
 
-    /// Lets each home get the volumes that it lacks from the snapshots that the state lists.
+    /// Lets each primary get the volumes that it lacks from the snapshots that the state lists.
     pub fn restore_volumes(
         &mut self,
         repository: &BackupRepository,

@@ -9,8 +9,8 @@ use crate::planner::replications::standbys;
 use crate::planner::replications::{failover, target};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes;
 use crate::state::lookup::{self, node_name, service_name, slot_name};
+use crate::state::primaries;
 use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use crate::state::volume_operations::{Initiator, OperationChange, OperationKind, VolumeOperation};
@@ -21,7 +21,7 @@ use common::task::Task;
 use common::time::calendar::rfc3339;
 use common::volume::replication::FailureKind;
 use common::volume::standby::{StandbyPolicy, StandbyPolicyUpdate};
-use common::volume::{Home, HomeReason, VolumeName};
+use common::volume::{Primary, PrimaryReason, VolumeName};
 use common::{IdGen, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub fn start_move(draft: &Draft<'_>, given: &str, node: &str, ids: &mut IdGen) -
 
     // A command that has lost its connection can be repeated.
     let is_on_its_way = group.operation(state).is_some_and(|it| it.target == node);
-    if group.home == node || is_on_its_way {
+    if group.primary == node || is_on_its_way {
         return Ok(Proposal::default());
     }
 
@@ -58,10 +58,10 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
     let state = draft.state;
     let node = lookup::node(state, given)?;
     let mut proposal = Proposal::default();
-    let mut new_homes = Vec::new();
+    let mut new_primaries = Vec::new();
 
     let mut groups = volume_groups::groups(state);
-    groups.retain(|it| it.home == node.id && !it.services.is_empty());
+    groups.retain(|it| it.primary == node.id && !it.services.is_empty());
 
     for group in groups.iter().filter(|it| it.operation(state).is_none()) {
         check_movable(state, group)?;
@@ -89,12 +89,12 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
         proposal.changes.extend(of_group.changes);
         proposal.risks.extend(of_group.risks);
 
-        let home = Home {
+        let primary = Primary {
             node: *target,
-            reason: HomeReason::Command,
+            reason: PrimaryReason::Command,
         };
         for volume in group.volumes.iter().cloned() {
-            new_homes.push(Change::Volume(VolumeChange::SetHome { volume, home }));
+            new_primaries.push(Change::Volume(VolumeChange::SetPrimary { volume, primary }));
         }
     }
 
@@ -102,14 +102,16 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
         proposal
             .changes
             .push(OperationChange::RequestDrain(node.id).into());
-        proposal.risks.extend(drain_risks(state, node, new_homes));
+        proposal
+            .risks
+            .extend(drain_risks(state, node, new_primaries));
     }
     Ok(proposal)
 }
 
-/// Returns what the drain itself means for the node's tasks, once the volumes have new homes.
-fn drain_risks(state: &State, node: &Node, new_homes: Vec<Change>) -> Vec<String> {
-    let Ok(moved) = state.dry_run(new_homes) else {
+/// Returns what the drain itself means for the node's tasks, once the volumes have new primaries.
+fn drain_risks(state: &State, node: &Node, new_primaries: Vec<Change>) -> Vec<String> {
+    let Ok(moved) = state.dry_run(new_primaries) else {
         return Vec::new();
     };
 
@@ -142,7 +144,7 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
     Ok(vec![operation.abort("a user has cancelled it")])
 }
 
-/// Makes a standby the home: the one on `node`, or else the newest one.
+/// Makes a standby the primary: the one on `node`, or else the newest one.
 pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<Proposal> {
     let state = draft.state;
     let name = &volumes::find(state, given)?.name;
@@ -206,7 +208,7 @@ pub(crate) fn choose_standby<'a>(
     Ok(*chosen)
 }
 
-/// Returns the time from the standby's last sync until its home went down, or until now. It is
+/// Returns the time from the standby's last sync until its primary went down, or until now. It is
 /// rounded so that it states more loss, not less.
 pub(crate) fn failover_loss(
     draft: &Draft<'_>,
@@ -243,7 +245,7 @@ pub fn accept_loss(draft: &Draft<'_>, given: &str) -> Answer<Vec<Change>> {
 /// standby follows one.
 pub fn fail_over_for_rejoin(draft: &Draft<'_>, node: NodeId) -> Vec<Change> {
     let mut groups = volume_groups::groups(draft.state);
-    groups.retain(|it| it.home == node && it.operation(draft.state).is_none());
+    groups.retain(|it| it.primary == node && it.operation(draft.state).is_none());
 
     let start = |group: &VolumeGroup| {
         let (policy, _) = group.standby_policy(draft.state)?;
@@ -313,9 +315,9 @@ fn find_group(state: &State, given: &str) -> Answer<VolumeGroup> {
     }
 
     let name = volume.name.describe();
-    if volume.home.is_none() {
+    if volume.primary.is_none() {
         return conflict(format!(
-            "{name} has no home: no task has used it yet, or each node has its own data"
+            "{name} has no primary: no task has used it yet, or each node has its own data"
         ));
     }
     conflict(format!(
@@ -351,14 +353,14 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
     check_not_moving(state, group)?;
 
     let name = group.name();
-    let home = state.holder_name(name, group.home);
-    if !state.is_up(group.home) {
+    let primary = state.holder_name(name, group.primary);
+    if !state.is_up(group.primary) {
         // Only the status knows whether the standby is complete.
         let remedy = match group.standbys(state).next() {
             Some(_) => "start it, or see in `skep status` whether its standby can take over",
             None => "start it first",
         };
-        return conflict(format!("{name} is on {home}, which is down: {remedy}"));
+        return conflict(format!("{name} is on {primary}, which is down: {remedy}"));
     }
 
     // The old containers could not run again without their data.
@@ -366,7 +368,7 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
         let takeover = state.takeover_under_way(stack);
         if takeover.is_some_and(|it| !it.project.volumes.is_disjoint(&group.volumes)) {
             return conflict(format!(
-                "{name} must stay on {home} while {stack} is taking over from Docker Compose: wait \
+                "{name} must stay on {primary} while {stack} is taking over from Docker Compose: wait \
                  for that with `skep stack watch {stack}`"
             ));
         }
@@ -374,8 +376,8 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
 
     if !group.exists(state) {
         return conflict(format!(
-            "{home} has not created {name} yet: wait until its tasks run, or choose another home \
-             with `skep volume update --home`"
+            "{primary} has not created {name} yet: wait until its tasks run, or choose another primary \
+             with `skep volume update --primary`"
         ));
     }
     Ok(())
@@ -424,7 +426,7 @@ fn propose_move(
             "{} has another kind of processor than {}, and some databases, such as PostgreSQL, \
              cannot read their files there",
             node_name(state, target),
-            node_name(state, group.home),
+            node_name(state, group.primary),
         ));
     }
 
@@ -435,26 +437,26 @@ fn propose_move(
     }
 }
 
-/// Describes what stays on the former home: the tasks of other stacks.
+/// Describes what stays on the former primary: the tasks of other stacks.
 fn left_behind(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<String> {
     let mut risks = Vec::new();
 
     let state = draft.state;
     let others = state
-        .tasks_on(group.home)
+        .tasks_on(group.primary)
         .filter(|it| it.is_live() && !group.services.contains(&it.service));
     for task in others {
-        for mounted in homes::volumes_of_task(state, task) {
+        for mounted in primaries::volumes_of_task(state, task) {
             if group
                 .volumes
                 .iter()
-                .any(|it| homes::overlap(it, &mounted.name))
+                .any(|it| primaries::overlap(it, &mounted.name))
             {
                 risks.push(format!(
                     "{} would stay on {}, and see no more changes in {} (with the volume policy \
                      `strict`, it moves along)",
                     slot_name(state, task),
-                    node_name(state, group.home),
+                    node_name(state, group.primary),
                     mounted.name.describe()
                 ));
             }
@@ -470,7 +472,7 @@ fn describe_loss(
     chosen: &failover::Candidate<'_>,
 ) -> String {
     let names = list(&chosen.standby.volumes);
-    let primary = draft.state.holder_name(group.name(), group.home);
+    let primary = draft.state.holder_name(group.name(), group.primary);
     let loss = display_duration(failover_loss(draft, group, chosen));
     let mut text = format!(
         "{names} loses the changes after {}",
@@ -485,7 +487,7 @@ fn describe_loss(
             None => format!(", {loss} ago"),
         };
     }
-    if failover::does_agent_answer(draft, group.home) {
+    if failover::does_agent_answer(draft, group.primary) {
         text += &format!(", unless a last sync from {primary} succeeds");
     }
     text
@@ -498,12 +500,12 @@ fn failover_risks(
 ) -> Vec<String> {
     let state = draft.state;
     let volumes = &chosen.standby.volumes;
-    let primary = state.holder_name(group.name(), group.home);
+    let primary = state.holder_name(group.name(), group.primary);
     let node = node_name(state, chosen.standby.node);
 
     // The time keeps a confirmation from covering a later outage, which would lose more.
     let down = draft
-        .node(group.home)
+        .node(group.primary)
         .filter(|it| it.status.state.is_down());
     let outage = down.map_or_else(String::new, |it| {
         format!(" (down since {})", rfc3339(it.status.since.wall))
@@ -513,7 +515,7 @@ fn failover_risks(
         list(volumes)
     )];
 
-    if !state.is_up(group.home) {
+    if !state.is_up(group.primary) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
     }
     for missing in group.volumes.difference(volumes) {
@@ -530,32 +532,32 @@ fn failover_risks(
     risks
 }
 
-/// Returns a risk for each task that nothing stops on a home that is down.
+/// Returns a risk for each task that nothing stops on a primary that is down.
 pub(super) fn unleased_writer_risks(
     draft: &Draft<'_>,
     group: &VolumeGroup,
     volumes: &BTreeSet<VolumeName>,
 ) -> Vec<String> {
     let state = draft.state;
-    let home = state.holder_name(group.name(), group.home);
+    let primary = state.holder_name(group.name(), group.primary);
 
-    let tasks = volume_groups::tasks_using(state, group.home, volumes);
+    let tasks = volume_groups::tasks_using(state, group.primary, volumes);
     let risk = |task: &Arc<Task>| {
         if state.confirmed_lease(task).is_some() {
             return format!(
-                "if {home} is only cut off, {} still runs there with the old data until its lease \
+                "if {primary} is only cut off, {} still runs there with the old data until its lease \
                  ends: switch it off first, or wait for the automatic failover",
                 slot_name(state, task)
             );
         }
 
         format!(
-            "if {home} is only cut off, {} still runs there with the old data until the node is \
-             back: switch it off first. It also starts again if {home} boots and reaches neither a \
-             leader nor the new home",
+            "if {primary} is only cut off, {} still runs there with the old data until the node is \
+             back: switch it off first. It also starts again if {primary} boots and reaches neither a \
+             leader nor the new primary",
             slot_name(state, task)
         )
     };
-    let unleased = tasks.filter(|it| failover::may_outlast_failover(draft, it, group.home));
+    let unleased = tasks.filter(|it| failover::may_outlast_failover(draft, it, group.primary));
     unleased.map(risk).collect()
 }

@@ -7,7 +7,7 @@
 
 use crate::planner::reported_state::ReportedState;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use crate::state::primaries::{self, FIRST_SLOT, TaskVolume, Tie};
 use crate::state::volume_groups::main_volume;
 use crate::state::{State, lookup};
 use common::config::ConfigKind;
@@ -16,7 +16,7 @@ use common::node::{Availability, Node};
 use common::service::update::UpdateState;
 use common::service::{Mode, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
-use common::volume::{HomeReason, Volume, VolumeHolderPhase, VolumeName};
+use common::volume::{PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,9 +47,9 @@ pub enum Risk {
     #[error(
         "{} is on {node}. Its tasks wait until the machine joins again, or until {}",
         volume.describe(),
-        way_without_home(volume, *has_standby)
+        way_without_primary(volume, *has_standby)
     )]
-    HomeRemoved {
+    PrimaryRemoved {
         volume: VolumeName,
         node: String,
         has_standby: bool,
@@ -58,7 +58,7 @@ pub enum Risk {
         "no data is copied from {from}: tasks use whatever {to} has as {}, which may be nothing",
         volume.describe()
     )]
-    HomeChanged {
+    PrimaryChanged {
         volume: VolumeName,
         from: String,
         to: String,
@@ -79,7 +79,7 @@ pub enum Risk {
     StopDelayed { service: Name, node: String },
 }
 
-fn way_without_home(volume: &VolumeName, has_standby: bool) -> String {
+fn way_without_primary(volume: &VolumeName, has_standby: bool) -> String {
     if has_standby {
         format!("`skep volume failover {volume}` uses its standby, which lacks the last changes")
     } else {
@@ -112,13 +112,13 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
         {
             risks.extend(of_stop(before, *service));
         }
-        risks.extend(comparison.of_homes(change));
+        risks.extend(comparison.of_primaries(change));
     }
 
-    // A new home or a new writer also affects the other services that mount the same volume.
+    // A new primary or a new writer also affects the other services that mount the same volume.
     let all = before.active_services().chain(after.active_services());
     services.extend(
-        all.filter(|it| homes::has_sources(it, &it.spec.task))
+        all.filter(|it| primaries::has_sources(it, &it.spec.task))
             .map(|it| it.id),
     );
 
@@ -156,7 +156,7 @@ pub fn of_pruning(before: &State, changes: &[Change]) -> Vec<Risk> {
             && let Some(service) = before.service(*service)
         {
             let mut targets = service.anonymous_volumes(&service.spec.task);
-            for volume in homes::volumes_of_service(before, service) {
+            for volume in primaries::volumes_of_service(before, service) {
                 if is_still_mounted(&volume.name) {
                     targets.remove(volume.source.target);
                 }
@@ -324,29 +324,31 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn of_homes(&self, change: &Change) -> Vec<Risk> {
+    fn of_primaries(&self, change: &Change) -> Vec<Risk> {
         let before = self.before;
         if let Change::RemoveNode { node, .. } = change {
-            let homed = before.volumes().filter(|it| it.home_node() == Some(*node));
+            let placed = before
+                .volumes()
+                .filter(|it| it.primary_node() == Some(*node));
             let mut risks = self.of_removed_copies(*node);
 
             let node = lookup::node_name(before, *node);
-            let risk = |volume: &VolumeName| Risk::HomeRemoved {
+            let risk = |volume: &VolumeName| Risk::PrimaryRemoved {
                 has_standby: before.standbys_of(volume).next().is_some(),
                 volume: volume.clone(),
                 node: node.clone(),
             };
-            risks.extend(homed.map(|it| risk(&it.name)));
+            risks.extend(placed.map(|it| risk(&it.name)));
             return risks;
         }
 
-        if let Change::Volume(VolumeChange::SetHome { volume, home }) = change
-            && home.reason == HomeReason::Command
-            && before.home(volume) != Some(home.node)
-            && let Some(from) = self.home_before(volume)
+        if let Change::Volume(VolumeChange::SetPrimary { volume, primary }) = change
+            && primary.reason == PrimaryReason::Command
+            && before.primary(volume) != Some(primary.node)
+            && let Some(from) = self.primary_before(volume)
         {
-            let to = lookup::node_name(before, home.node);
-            let mut risks = vec![Risk::HomeChanged {
+            let to = lookup::node_name(before, primary.node);
+            let mut risks = vec![Risk::PrimaryChanged {
                 volume: volume.clone(),
                 from,
                 to,
@@ -362,8 +364,8 @@ impl Comparison<'_> {
         Vec::new()
     }
 
-    /// The copies that are no longer listed without the node. Any of them counts, because the home
-    /// may have lost its data since the last sync.
+    /// The copies that are no longer listed without the node. Any of them counts, because the
+    /// primary may have lost its data since the last sync.
     fn of_removed_copies(&self, node: NodeId) -> Vec<Risk> {
         let standbys = self.before.standbys().filter(|it| it.node == node);
         let snapshots = self
@@ -379,7 +381,7 @@ impl Comparison<'_> {
         for volume in self.before.volumes() {
             let name = &volume.name;
             let is_copy = volume.is_data() && !volume.owners.is_empty();
-            let is_dropped = volume.phase_on(node) == Some(VolumeHolderPhase::Kept)
+            let is_dropped = volume.phase_on(node) == Some(VolumeHolderPhase::Present)
                 && self.after.phase_on(name, node).is_none();
 
             if is_copy && is_dropped {
@@ -394,20 +396,21 @@ impl Comparison<'_> {
         volumes.into_iter().map(risk).collect()
     }
 
-    /// The name of the volume's home before the changes.
-    fn home_before(&self, volume: &VolumeName) -> Option<String> {
-        let home = self.before.home(volume)?;
-        Some(self.before.describe_holder(volume, home))
+    /// The name of the volume's primary before the changes.
+    fn primary_before(&self, volume: &VolumeName) -> Option<String> {
+        let primary = self.before.primary(volume)?;
+        Some(self.before.describe_holder(volume, primary))
     }
 
-    /// Names the nodes with the data before the changes: its home, or each node that has its own.
+    /// Names the nodes with the data before the changes: its primary, or each node that has its
+    /// own.
     fn nodes_before(&self, name: &VolumeName) -> Option<String> {
-        if let Some(home) = self.home_before(name) {
-            return Some(home);
+        if let Some(primary) = self.primary_before(name) {
+            return Some(primary);
         }
 
         let holders = self.before.volume(name)?.holders.iter();
-        let with_data = holders.filter(|(_, it)| it.phase == VolumeHolderPhase::Kept);
+        let with_data = holders.filter(|(_, it)| it.phase == VolumeHolderPhase::Present);
         let nodes = Vec::from_iter(with_data.map(|(it, _)| self.before.holder_name(name, *it)));
         match &nodes[..] {
             [] => None,
@@ -426,11 +429,16 @@ impl Comparison<'_> {
         }
 
         let has_had_one_writer = |it: &TaskVolume<'_>| match it.tie {
-            Tie::Home => self.before.home(&it.name).is_some(),
+            Tie::Primary => self.before.primary(&it.name).is_some(),
             Tie::Shared => old.spec.task.at_most_one || old.spec.mode.slot_count() > 0,
             Tie::EachNode => false,
         };
-        let volumes = homes::volumes(self.after, service, &service.spec.task, homes::SECOND_SLOT);
+        let volumes = primaries::volumes(
+            self.after,
+            service,
+            &service.spec.task,
+            primaries::SECOND_SLOT,
+        );
 
         volumes
             .into_iter()
@@ -446,7 +454,7 @@ impl Comparison<'_> {
     /// Finds the paths in the container that would lose their data. That happens when a volume is
     /// renamed or renamed back, when a mount has a typo, or when a file with relative paths moves.
     fn of_mounts(&self, service: &Service) -> Vec<Risk> {
-        let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
+        let volumes = primaries::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
         let mut risks = Vec::new();
 
         for (target, old) in self.expected_data(service, &volumes) {
@@ -478,12 +486,12 @@ impl Comparison<'_> {
     ) -> BTreeMap<&'a str, VolumeName> {
         let old = self.before.service(service.id);
         let had =
-            old.map_or_default(|it| homes::volumes(self.before, it, &it.spec.task, FIRST_SLOT));
+            old.map_or_default(|it| primaries::volumes(self.before, it, &it.spec.task, FIRST_SLOT));
         let mut expected = BTreeMap::new();
 
         for new in volumes.iter().filter(|it| it.is_written_data()) {
             let is_known = had.iter().any(|it| it.name == new.name);
-            if is_known || self.before.home(&new.name).is_some() || service.spec.mode.is_job() {
+            if is_known || self.before.primary(&new.name).is_some() || service.spec.mode.is_job() {
                 continue;
             }
 
@@ -493,7 +501,7 @@ impl Comparison<'_> {
                 it.name.as_str() == new.name.source()
                     || (old.is_none() && owned_at.is_some_and(|it| it == new.source.target))
             };
-            let mut with_data = self.before.volumes().filter(|it| it.home.is_some());
+            let mut with_data = self.before.volumes().filter(|it| it.primary.is_some());
             if let Some(volume) = with_data.find(|it| is_expected(it)) {
                 expected.insert(new.source.target, volume.name.clone());
             }
@@ -512,7 +520,7 @@ impl Comparison<'_> {
         expected
     }
 
-    /// Tasks that write to their node's own copy, and must use the volume's home from now on.
+    /// Tasks that write to their node's own copy, and must use the volume's primary from now on.
     fn of_moved_tasks(&self, service: &Service) -> Vec<Risk> {
         let mut risks = Vec::new();
         let tasks = self.after.tasks_of(service.id);
@@ -520,13 +528,13 @@ impl Comparison<'_> {
             let Some(node) = task.placement.node() else {
                 continue;
             };
-            let old_volumes = homes::volumes_of_task(self.before, task);
-            let new_volumes = homes::volumes_of_task(self.after, task);
+            let old_volumes = primaries::volumes_of_task(self.before, task);
+            let new_volumes = primaries::volumes_of_task(self.after, task);
 
             for (old, new) in old_volumes.iter().zip(new_volumes) {
-                let is_newly_tied = old.tie != Tie::Home && new.tie == Tie::Home;
-                let is_at_home = self.after.home(&new.name) == Some(node);
-                if is_newly_tied && !is_at_home && new.source.is_writable {
+                let is_newly_tied = old.tie != Tie::Primary && new.tie == Tie::Primary;
+                let is_on_primary = self.after.primary(&new.name) == Some(node);
+                if is_newly_tied && !is_on_primary && new.source.is_writable {
                     let node = lookup::node_name(self.after, node);
                     risks.push(Risk::OtherData {
                         service: lookup::slot_name(self.after, task),
@@ -552,9 +560,9 @@ impl Comparison<'_> {
         let on_nodes =
             live().filter(|it| it.placement.node().is_some_and(|it| nodes.contains(&it)));
         let mut slots: BTreeSet<Slot> = on_nodes.map(|it| it.slot).collect();
-        let volumes = homes::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
+        let volumes = primaries::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
         let is_pinning =
-            |it: &TaskVolume<'_>| it.tie == Tie::Home && self.after.home(&it.name).is_some();
+            |it: &TaskVolume<'_>| it.tie == Tie::Primary && self.after.primary(&it.name).is_some();
         if volumes.iter().any(is_pinning) {
             let is_per_slot = volumes.iter().any(|it| it.source.is_per_slot());
             let count = if is_per_slot {
@@ -592,15 +600,15 @@ fn stays_desired(service: &Service, task: &Task) -> bool {
     task.is_live() && task.slot <= Slot::Replica(service.spec.mode.slot_count())
 }
 
-/// Why no node can run the slot's task. A home that is only down is no obstacle, because no request
-/// is the cause of that.
+/// Why no node can run the slot's task. A primary that is only down is no obstacle, because no
+/// request is the cause of that.
 fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
     let spec = &service.spec.task;
-    let volumes = homes::volumes(state, service, spec, slot);
-    let tied = volumes.iter().filter(|it| it.tie == Tie::Home);
-    let mut homed = tied.filter_map(|it| Some((&it.name, state.home(&it.name)?)));
+    let volumes = primaries::volumes(state, service, spec, slot);
+    let tied = volumes.iter().filter(|it| it.tie == Tie::Primary);
+    let mut placed = tied.filter_map(|it| Some((&it.name, state.primary(&it.name)?)));
 
-    let Some((volume, home)) = homed.next() else {
+    let Some((volume, primary)) = placed.next() else {
         let is_suitable = |node: &Node| {
             let has_task = || {
                 let mut tasks = state.tasks_on(node.id);
@@ -620,13 +628,13 @@ fn obstacle(state: &State, service: &Service, slot: Slot) -> Option<String> {
     let place = format!(
         "{} is on {}",
         volume.describe(),
-        state.describe_holder(volume, home)
+        state.describe_holder(volume, primary)
     );
-    if let Some((other, node)) = homed.find(|(_, node)| *node != home) {
+    if let Some((other, node)) = placed.find(|(_, node)| *node != primary) {
         let on = state.describe_holder(other, node);
         return Some(format!("{place}, but {} is on {on}", other.describe()));
     }
-    let Some(node) = state.node(home) else {
+    let Some(node) = state.node(primary) else {
         return Some(place);
     };
     if node.spec.availability == Availability::Drain {

@@ -10,7 +10,7 @@ use crate::state::snapshots::{Snapshot, SnapshotChange};
 use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::volume_operations::{OperationChange, OperationKind};
-use crate::state::{State, homes};
+use crate::state::{State, primaries};
 use common::command::VolumeRestore;
 use common::time::calendar::rfc3339;
 use common::volume::lineage::Relation;
@@ -119,7 +119,7 @@ pub(super) fn saved_in(
 ) -> BTreeSet<VolumeName> {
     let listed = all & saved;
     let is_saved = |volume: &&VolumeName| {
-        listed.contains(volume) || listed.iter().any(|it| homes::contains_path(it, volume))
+        listed.contains(volume) || listed.iter().any(|it| primaries::contains_path(it, volume))
     };
     all.iter().filter(is_saved).cloned().collect()
 }
@@ -207,7 +207,7 @@ fn restorable(
     if !found
         .volumes()
         .iter()
-        .any(|it| it == volume || homes::contains_path(it, volume))
+        .any(|it| it == volume || primaries::contains_path(it, volume))
     {
         return conflict(format!("{} doesn't have {volume}", found.describe(state)));
     }
@@ -248,7 +248,11 @@ fn restorable(
 
 fn is_contained_in_live_data(draft: &Draft<'_>, found: Found<'_>) -> bool {
     let state = draft.state;
-    let has_primary = |it| state.home(it).is_some_and(|primary| state.is_up(primary));
+    let has_primary = |it| {
+        state
+            .primary(it)
+            .is_some_and(|primary| state.is_up(primary))
+    };
     let content = draft.reported.content_of(found.id());
 
     found.volumes().iter().all(has_primary)
@@ -282,7 +286,7 @@ fn plan_in_place(
         .map_or_else(|| "a snapshot of unknown age".to_owned(), rfc3339);
 
     let Some(group) = volume_groups::group_of(state, name) else {
-        if state.home(name).is_some() {
+        if state.primary(name).is_some() {
             return conflict(format!(
                 "{name} has a driver or options now, or shares its folder: restore it under \
                  another name with --as"
@@ -290,14 +294,14 @@ fn plan_in_place(
         }
 
         let mut volumes = snapshot.volumes.clone();
-        volumes.retain(|it| state.home(it).is_none());
+        volumes.retain(|it| state.primary(it).is_none());
         let risk = format!("{} on {node} goes back to {when}", list(&volumes));
         return Ok((volumes, vec![risk]));
     };
 
     check_not_moving(state, &group)?;
     let volumes = saved_in(&snapshot.volumes, &group.volumes);
-    if snapshot.target != group.home {
+    if snapshot.target != group.primary {
         check_target(draft, &group, snapshot.target)?;
         check_group_stays_together(state, &group, &volumes, snapshot.target)?;
     }
@@ -308,7 +312,7 @@ fn plan_in_place(
         list(&volumes)
     )];
     risks.extend(side_effects(state, &group, &volumes, snapshot.target));
-    if !state.is_up(group.home) {
+    if !state.is_up(group.primary) {
         risks.extend(unleased_writer_risks(draft, &group, &volumes));
     }
     Ok((volumes, risks))
@@ -326,7 +330,7 @@ fn check_group_stays_together(
     };
 
     let node = node_name(state, target);
-    let remedy = if state.is_up(group.home) {
+    let remedy = if state.is_up(group.primary) {
         format!("skep volume mv {missing} {node}")
     } else if group.standbys(state).next().is_some() {
         format!("skep volume failover {missing}")
@@ -359,7 +363,7 @@ fn side_effects(
         .filter(|it| !group.volumes.contains(&it.name))
     {
         let mut records = restored.iter().filter_map(|it| state.volume(it));
-        if target == group.home && records.any(|it| volume_groups::share_files(it, other)) {
+        if target == group.primary && records.any(|it| volume_groups::share_files(it, other)) {
             risks.push(format!(
                 "{} shares files with it, which go back too",
                 other.name

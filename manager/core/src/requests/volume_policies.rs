@@ -6,7 +6,7 @@
 
 use super::{Answer, invalid};
 use crate::state::State;
-use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use crate::state::primaries::{self, FIRST_SLOT, TaskVolume, Tie};
 use common::Name;
 use common::service::{Mode, Service};
 
@@ -50,7 +50,7 @@ pub fn check(before: &State, after: &State) -> Answer<()> {
 }
 
 fn first_slot_volumes<'a>(state: &State, service: &'a Service) -> Vec<TaskVolume<'a>> {
-    homes::volumes(state, service, &service.spec.task, FIRST_SLOT)
+    primaries::volumes(state, service, &service.spec.task, FIRST_SLOT)
 }
 
 fn is_same_mount(one: &TaskVolume<'_>, other: &TaskVolume<'_>) -> bool {
@@ -65,7 +65,7 @@ fn is_rescaled(
     (new, volume): (&Service, &TaskVolume<'_>),
 ) -> bool {
     let stopped = Mode::Replicated { replicas: 0 };
-    let is_unused = old.spec.mode == stopped && before.home(&was.name).is_none();
+    let is_unused = old.spec.mode == stopped && before.primary(&was.name).is_none();
     if is_unused || new.spec.mode == stopped {
         return false;
     }
@@ -93,9 +93,9 @@ fn split_data(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Opti
 
     for other in state.active_services() {
         let is_pinning = |theirs: &TaskVolume<'_>| {
-            theirs.tie == Tie::Home
+            theirs.tie == Tie::Primary
                 && !theirs.is_input()
-                && homes::is_same_data((service, &volume.name), (other, &theirs.name))
+                && primaries::is_same_data((service, &volume.name), (other, &theirs.name))
         };
         if other.id != service.id && first_slot_volumes(state, other).iter().any(is_pinning) {
             return Some(Cause::PinnedBy(other.spec.name.clone()));
@@ -103,8 +103,8 @@ fn split_data(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Opti
     }
 
     let name = &volume.name;
-    let home = state.home(name)?;
-    Some(Cause::StoredOn(state.describe_holder(name, home)))
+    let primary = state.primary(name)?;
+    Some(Cause::StoredOn(state.describe_holder(name, primary)))
 }
 
 fn refusal(service: &Service, volume: &TaskVolume<'_>, cause: &Cause) -> String {

@@ -7,8 +7,8 @@ use crate::requests::snapshots::list;
 use crate::requests::{Answer, conflict};
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes::{self, Tie};
 use crate::state::lookup::{self, NotFound};
+use crate::state::primaries::{self, Tie};
 use crate::state::snapshots::{Snapshot, SnapshotChange};
 use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups;
@@ -18,7 +18,7 @@ use common::container::VolumeMount;
 use common::service::Service;
 use common::volume::VolumeKind;
 use common::volume::lineage::Relation;
-use common::volume::{Home, HomeReason, Volume, VolumeHolderPhase, VolumeName};
+use common::volume::{Primary, PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeSet;
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
@@ -72,29 +72,29 @@ pub fn create(state: &State, node: &str, mount: VolumeMount) -> Answer<(NodeId, 
 }
 
 /// Makes the node the volume's primary. It copies no data.
-pub fn set_home(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
+pub fn set_primary(state: &State, given: &str, node: &str) -> Answer<Vec<Change>> {
     let volume = find(state, given)?;
     let node = lookup::node(state, node)?.id;
-    if volume.home_node() == Some(node) {
+    if volume.primary_node() == Some(node) {
         return Ok(Vec::new());
     }
     if volume.name.kind() != VolumeKind::Device {
         check_no_task_at_primary(state, volume)?;
     }
 
-    let home = Home {
+    let primary = Primary {
         node,
-        reason: HomeReason::Command,
+        reason: PrimaryReason::Command,
     };
-    Ok(vec![Change::Volume(VolumeChange::SetHome {
+    Ok(vec![Change::Volume(VolumeChange::SetPrimary {
         volume: volume.name.clone(),
-        home,
+        primary,
     })])
 }
 
 /// Fails if a task on a node that is up may still write to the data that a user is replacing.
 fn check_no_task_at_primary(state: &State, volume: &Volume) -> Answer<()> {
-    let Some(primary) = volume.home_node().filter(|it| state.is_up(*it)) else {
+    let Some(primary) = volume.primary_node().filter(|it| state.is_up(*it)) else {
         return Ok(());
     };
 
@@ -124,7 +124,7 @@ pub fn remove(state: &State, removal: &VolumeRemoval) -> Answer<Vec<Change>> {
         let volume = find(state, given)?;
 
         let nodes = holders(state, volume, &removal.nodes)?;
-        if removal.forget && volume.home_node().is_some_and(|it| nodes.contains(&it)) {
+        if removal.forget && volume.primary_node().is_some_and(|it| nodes.contains(&it)) {
             check_no_copy_in_place(state, volume)?;
         }
         let volume = volume.name.clone();
@@ -176,8 +176,8 @@ pub fn risks_of_removal(
     for volume in removal.volumes.iter().filter_map(|it| find(state, it).ok()) {
         let name = &volume.name;
         for node in volume.holders.keys().copied() {
-            let stays = after.phase_on(name, node) == Some(VolumeHolderPhase::Kept);
-            if !stays && state.is_unused_beside_home(volume, node) && !volume.is_leaving(node) {
+            let stays = after.phase_on(name, node) == Some(VolumeHolderPhase::Present);
+            if !stays && state.is_unused_beside_primary(volume, node) && !volume.is_leaving(node) {
                 risks.push(Risk::DataGivenUp {
                     what: format!("the files of {}", name.describe()),
                     node: state.holder_name(name, node),
@@ -237,17 +237,17 @@ fn check_no_copy_in_place(state: &State, volume: &Volume) -> Answer<()> {
     let node = lookup::node_name(state, node);
     conflict(format!(
         "{node} has other files as {name}, which tasks would start with: use them with `skep volume \
-         update --home {node} {name}`, or first run `skep volume rm --node {node} {name}`"
+         update --primary {node} {name}`, or first run `skep volume rm --node {node} {name}`"
     ))
 }
 
 /// Returns a node with files that tasks would start with if the volume had no primary.
 pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<NodeId> {
     let has_files = |node: &NodeId| {
-        volume.phase_on(*node) == Some(VolumeHolderPhase::Kept)
+        volume.phase_on(*node) == Some(VolumeHolderPhase::Present)
             && volume.name.kind() != VolumeKind::Device
             && state.is_up(*node)
-            && state.is_unused_beside_home(volume, *node)
+            && state.is_unused_beside_primary(volume, *node)
     };
     volume.holders.keys().copied().find(has_files)
 }
@@ -255,10 +255,10 @@ pub(crate) fn copy_in_place(state: &State, volume: &Volume) -> Option<NodeId> {
 /// Returns the change that sends the service's new data to the node on which the user deploys. A
 /// new path such as `/mnt/usb/db` most likely means that node's disk.
 pub(crate) fn prefer_node(state: &State, service: &Service, node: NodeId) -> Option<Change> {
-    let volumes = homes::volumes_of_service(state, service);
+    let volumes = primaries::volumes_of_service(state, service);
     let has_new_data = volumes
         .iter()
-        .any(|it| it.tie == Tie::Home && state.home(&it.name).is_none());
+        .any(|it| it.tie == Tie::Primary && state.primary(&it.name).is_none());
 
     let is_news = has_new_data && state.deployed_on(service) != Some(node);
     is_news.then(|| {
@@ -270,7 +270,7 @@ pub(crate) fn prefer_node(state: &State, service: &Service, node: NodeId) -> Opt
 /// The relative paths of a service that was deployed on `node`.
 #[derive(Debug, Default)]
 pub(super) struct RelativePaths {
-    /// New paths get that node as their home.
+    /// New paths get that node as their primary.
     pub(super) changes: Vec<Change>,
     /// The others keep theirs.
     pub(super) warnings: Vec<String>,
@@ -278,25 +278,25 @@ pub(super) struct RelativePaths {
 
 pub(super) fn relative_paths(state: &State, service: &Service, node: NodeId) -> RelativePaths {
     let mut paths = RelativePaths::default();
-    let mut volumes = homes::volumes_of_service(state, service);
-    volumes.retain(|it| it.source.is_relative && it.tie == Tie::Home);
+    let mut volumes = primaries::volumes_of_service(state, service);
+    volumes.retain(|it| it.source.is_relative && it.tie == Tie::Primary);
 
     for volume in volumes.into_iter().map(|it| it.name) {
-        match state.home(&volume) {
+        match state.primary(&volume) {
             None => {
-                let home = Home {
+                let primary = Primary {
                     node,
-                    reason: HomeReason::RelativePath,
+                    reason: PrimaryReason::RelativePath,
                 };
                 paths
                     .changes
-                    .push(Change::Volume(VolumeChange::SetHome { volume, home }));
+                    .push(Change::Volume(VolumeChange::SetPrimary { volume, primary }));
             }
-            Some(home) if home == node => {}
-            Some(home) => paths.warnings.push(format!(
+            Some(primary) if primary == node => {}
+            Some(primary) => paths.warnings.push(format!(
                 "it keeps using {} on {}, not the files on {}",
                 volume.source(),
-                state.describe_holder(&volume, home),
+                state.describe_holder(&volume, primary),
                 lookup::node_name(state, node),
             )),
         }

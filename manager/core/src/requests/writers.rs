@@ -7,8 +7,8 @@
 use crate::state::State;
 use crate::state::change::{Change, VolumeChange};
 use crate::state::deployments::DeploymentStep;
-use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::lookup::node_name;
+use crate::state::primaries::{self, TaskVolume, Tie};
 use common::service::{Service, ServiceSpec};
 use common::volume::VolumeName;
 use common::volume::writers::{Relation, RunningWriter, WritableMount, is_same_program};
@@ -249,7 +249,7 @@ fn written<'a>(state: &State, service: &'a Service) -> Vec<TaskVolume<'a>> {
         return Vec::new();
     }
 
-    let mut volumes = homes::volumes_of_service(state, service);
+    let mut volumes = primaries::volumes_of_service(state, service);
     volumes.retain(TaskVolume::is_written_data);
     volumes
 }
@@ -270,8 +270,8 @@ fn has_written(before: &State, service: &Service, volume: &VolumeName) -> bool {
 }
 
 fn possible_nodes(state: &State, service: &Service, volume: &TaskVolume<'_>) -> Vec<NodeId> {
-    if let (Tie::Home, Some(home)) = (volume.tie, state.home(&volume.name)) {
-        return vec![home];
+    if let (Tie::Primary, Some(primary)) = (volume.tie, state.primary(&volume.name)) {
+        return vec![primary];
     }
 
     let allowed = state.nodes().filter(|it| service.spec.task.allows(it));

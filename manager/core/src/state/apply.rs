@@ -333,7 +333,7 @@ impl State {
         if service.is_none_or(|it| it.phase != ServicePhase::Active) {
             return Err(Conflict::not_found("service", task.service));
         }
-        self.check_homes(task)?;
+        self.check_primaries(task)?;
 
         let mut task = task.clone();
         self.assign_addresses(&mut task)?;
@@ -352,7 +352,7 @@ impl State {
         }
 
         place_task(&mut task, node, self.clock());
-        self.check_homes(&task)?;
+        self.check_primaries(&task)?;
         self.assign_addresses(&mut task)?;
         self.record_placement(&task);
         self.record_secrets_of(&task);

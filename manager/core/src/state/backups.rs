@@ -3,10 +3,10 @@
 //! A run is stored, so a new leader continues it. Its parts are done one after the other, which
 //! keeps restic's locks from conflicting.
 
-use crate::state::homes::Tie;
 use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::primaries::Tie;
 use crate::state::restore_points::PointCopy;
-use crate::state::{State, homes, volume_groups};
+use crate::state::{State, primaries, volume_groups};
 use common::WallTime;
 use common::backup::{Backup, BackupId, BackupRepository, BackupSettings, Location};
 use common::secret::Secret;
@@ -339,7 +339,7 @@ impl State {
     /// Returns the volumes that have data on a node, and that skep cannot save although no user has
     /// excluded them: each node has its own, or they have a driver or options.
     pub fn not_saved_volumes(&self) -> BTreeSet<VolumeName> {
-        let is_saved = |it: &Volume| it.home.is_some() && volume_groups::is_copyable(self, it);
+        let is_saved = |it: &Volume| it.primary.is_some() && volume_groups::is_copyable(self, it);
         let not_saved = self
             .volumes()
             .filter(|it| it.is_data() && !is_saved(it))
@@ -349,7 +349,7 @@ impl State {
 
         // A path that each node has for itself has no record. A policy says that this is intended.
         for service in self.active_services() {
-            let mut paths = homes::volumes_of_service(self, service);
+            let mut paths = primaries::volumes_of_service(self, service);
             paths.retain(|it| it.name.kind() == VolumeKind::Bind && it.source.is_writable);
             paths.retain(|it| it.tie == Tie::EachNode && it.policy.is_none());
             names.extend(paths.into_iter().map(|it| it.name));
@@ -365,7 +365,7 @@ impl State {
     }
 
     /// Returns the newest snapshot with writes that the last automatic failover has lost, until a
-    /// user has accepted that loss. If the former home stays down, no other copy has them.
+    /// user has accepted that loss. If the former primary stays down, no other copy has them.
     pub(crate) fn snapshot_with_lost_writes<'a>(
         &'a self,
         volume: &'a VolumeName,
@@ -415,7 +415,7 @@ impl State {
 
         for service in self.services() {
             let sources = &service.spec.task.backup.excluded;
-            for volume in homes::volumes_of_service(self, service) {
+            for volume in primaries::volumes_of_service(self, service) {
                 if sources.contains(volume.key()) {
                     excluded.insert(volume.name);
                 }
@@ -590,10 +590,10 @@ impl State {
             return Err(Conflict::Outdated);
         }
 
-        // The leader repeats the part on the new home.
+        // The leader repeats the part on the new primary.
         if let Some(snapshot) = &result.snapshot
             && let mut volumes = snapshot.volumes.iter()
-            && volumes.any(|it| self.home(it) != Some(snapshot.node))
+            && volumes.any(|it| self.primary(it) != Some(snapshot.node))
         {
             return Err(Conflict::Outdated);
         }

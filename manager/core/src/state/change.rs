@@ -27,7 +27,7 @@ use common::service::update::{UpdateFailure, UpdateState};
 use common::stack::ComposeFile;
 use common::task::{DesiredState, Observation, Task};
 use common::volume::VolumeInstance;
-use common::volume::{Home, VolumeName, VolumeOptions};
+use common::volume::{Primary, VolumeName, VolumeOptions};
 use common::{ConfigId, Name, NetworkId, NodeId, ServiceId, Stamp, TaskId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +78,7 @@ pub enum Change {
     },
 
     Config(ConfigChange),
-    /// Changes the record of a volume: its home, and the nodes that have a copy.
+    /// Changes the record of a volume: its primary, and the nodes that have a copy.
     Volume(VolumeChange),
     /// Changes networks and their addresses.
     Network(NetworkChange),
@@ -277,7 +277,7 @@ pub enum ConfigChange {
     Remove { config: ConfigId },
 }
 
-/// A change to the record of a volume, such as its home or the nodes that have it.
+/// A change to the record of a volume, such as its primary or the nodes that have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeChange {
     /// Records a volume that the node has created at a user's request.
@@ -286,8 +286,11 @@ pub enum VolumeChange {
         node: NodeId,
         options: VolumeOptions,
     },
-    /// A user sets the home, with a command or by the deployment of a relative path.
-    SetHome { volume: VolumeName, home: Home },
+    /// A user sets the primary, with a command or by the deployment of a relative path.
+    SetPrimary {
+        volume: VolumeName,
+        primary: Primary,
+    },
     /// The node reported a volume that one of its tasks mounts.
     Found { volume: VolumeName, node: NodeId },
     /// The node reported the volume, and that is why the volume's first task was placed there.

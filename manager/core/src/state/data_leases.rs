@@ -3,13 +3,13 @@
 //! A task with a lease stops when its node is cut off. That is needless unless a standby can take
 //! over. So a volume that is not listed here has no lease, and no automatic failover.
 //!
-//! The managers must never count on a shorter lease than the home has. For example, they order one
-//! when a third manager joins, but the home may be cut off before it gets that order. So a new or
-//! shorter lease counts only once the home has confirmed it. A longer one, or the end of one,
-//! counts at once.
+//! The managers must never count on a shorter lease than the primary has. For example, they order
+//! one when a third manager joins, but the primary may be cut off before it gets that order. So a
+//! new or shorter lease counts only once the primary has confirmed it. A longer one, or the end of
+//! one, counts at once.
 
 use super::outcome::Conflict;
-use super::{State, homes};
+use super::{State, primaries};
 use common::task::Task;
 use common::volume::VolumeName;
 use common::{NodeId, Version};
@@ -65,9 +65,9 @@ impl State {
             return None;
         }
 
-        homes::volumes_of_task(self, task)
+        primaries::volumes_of_task(self, task)
             .iter()
-            .filter(|it| it.tie.sets_home() && it.source.is_writable)
+            .filter(|it| it.tie.sets_primary() && it.source.is_writable)
             .filter_map(|it| lengths.get(&it.name).copied())
             .min()
     }
@@ -103,9 +103,9 @@ impl State {
 
     /// A recovered state does not know which leases the nodes have got since.
     pub(super) fn lift_all_leases(&mut self) {
-        let homes: Vec<NodeId> = self.volumes().filter_map(|it| it.home_node()).collect();
-        for home in homes {
-            self.order_leases(home, &LeaseLengths::new());
+        let primaries: Vec<NodeId> = self.volumes().filter_map(|it| it.primary_node()).collect();
+        for primary in primaries {
+            self.order_leases(primary, &LeaseLengths::new());
         }
     }
 }

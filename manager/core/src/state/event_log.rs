@@ -350,8 +350,8 @@ fn of_volume(state: &State, change: &VolumeChange) -> Option<Entry> {
             event("remove", volume).with(format!("on {}", names.join(", ")))
         }
         VolumeChange::Forget { volume, .. } => event("forget", volume),
-        VolumeChange::SetHome { volume, home } => {
-            event("update", volume).with(format!("home {}", name_of(&home.node)))
+        VolumeChange::SetPrimary { volume, primary } => {
+            event("update", volume).with(format!("primary {}", name_of(&primary.node)))
         }
         VolumeChange::FoundBeforeTask { volume, node } => {
             event("find", volume).with(format!("existing data on {}", name_of(node)))
@@ -448,7 +448,7 @@ fn of_volume_operation(state: &State, change: &OperationChange) -> Option<Entry>
             let way = || {
                 Some(format!(
                     "from {} to {target}",
-                    name_of(state.common_home(volumes)?)
+                    name_of(state.common_primary(volumes)?)
                 ))
             };
             match kind {

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl State {
-    /// The task is about to write to these volumes, so its node becomes their home. An older task
-    /// of its slot may run on another node, without them.
+    /// The task is about to write to these volumes, so its node becomes their primary. An older
+    /// task of its slot may run on another node, without them.
     pub(super) fn add_image_volumes(&mut self, task: TaskId, paths: &BTreeSet<String>) -> Outcome {
         let task = self.task(task).cloned().ok_or(Conflict::Outdated)?;
         let id = task.service;

@@ -2,8 +2,8 @@
 //!
 //! The only manager cannot know that it has started from an old image of its card: it elects
 //! itself, and uses the same terms and indexes again. Its workers would go back to old versions of
-//! their services, and to former homes of their data. So each node stores the last milestone, and
-//! follows no leader that does not know it.
+//! their services, and to former primaries of their data. So each node stores the last milestone,
+//! and follows no leader that does not know it.
 //!
 //! A milestone is the cluster time at which a user has changed a service, or at which the data of a
 //! volume was replaced or left behind. Other changes do not count, to spare the nodes' cards.

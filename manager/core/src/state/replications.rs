@@ -137,7 +137,7 @@ fn order(
             name: name.clone(),
             labels: options.labels,
             driver_options: options.driver_options,
-            has_listed_data: state.phase_on(name, target) == Some(VolumeHolderPhase::Kept),
+            has_listed_data: state.phase_on(name, target) == Some(VolumeHolderPhase::Present),
             instance: state
                 .instance_on(name, recipient)
                 .filter(|_| recipient != target),

@@ -227,7 +227,7 @@ impl State {
             .filter(|it| matches!(it.copy, PointCopy::AwaitsBackup { .. }));
         for part in parts.filter(|it| it.name() == volume) {
             for group in &groups {
-                if group.home == joined.home && !group.volumes.is_disjoint(&part.volumes) {
+                if group.primary == joined.primary && !group.volumes.is_disjoint(&part.volumes) {
                     joined.volumes.extend(group.volumes.iter().cloned());
                     joined.services.extend(&group.services);
                 }
@@ -261,10 +261,14 @@ impl State {
 
         for group in self.data_of_stack(stack) {
             let mut backed_up = &group.volumes - &excluded;
-            backed_up.retain(|it| self.phase_on(it, group.home) == Some(VolumeHolderPhase::Kept));
+            backed_up
+                .retain(|it| self.phase_on(it, group.primary) == Some(VolumeHolderPhase::Present));
 
             if has_backups && !backed_up.is_empty() {
-                snapshots.entry(group.home).or_default().extend(backed_up);
+                snapshots
+                    .entry(group.primary)
+                    .or_default()
+                    .extend(backed_up);
             } else if group.wants_and_has_standby(self) {
                 parts.push(PointPart {
                     volumes: group.volumes,

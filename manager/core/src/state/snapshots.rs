@@ -128,7 +128,7 @@ impl State {
     pub(crate) fn may_archive(&self, snapshot: &Snapshot) -> bool {
         let is_live = |volume: &VolumeName| {
             let arriving = self.operation_on(volume).filter(|it| it.step.installs());
-            self.home(volume) == Some(snapshot.node)
+            self.primary(volume) == Some(snapshot.node)
                 || arriving.is_some_and(|it| it.target == snapshot.node)
         };
         snapshot.state == SnapshotState::InPlace && !snapshot.volumes.iter().any(is_live)
@@ -195,7 +195,7 @@ impl State {
                 name,
                 &VolumeOptions::default(),
                 node,
-                VolumeHolderPhase::Kept,
+                VolumeHolderPhase::Present,
             );
         }
     }

@@ -192,7 +192,7 @@ impl State {
             .iter()
             .try_for_each(|it| self.check_not_moving(it))?;
 
-        let primary = self.common_home(volumes).filter(|it| *it != node);
+        let primary = self.common_primary(volumes).filter(|it| *it != node);
         let standby = Standby {
             id,
             volumes: volumes.clone(),

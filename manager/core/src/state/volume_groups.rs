@@ -1,4 +1,4 @@
-//! Volumes that share a task form a group. A group has one home, is copied at one point in time,
+//! Volumes that share a task form a group. A group has one primary, is copied at one point in time,
 //! and moves as a whole. Groups are derived from the specs of the services.
 //!
 //! The groups of a stack that have standbys are joined further: see [`stacks`].
@@ -6,7 +6,7 @@
 mod stacks;
 
 use crate::state::State;
-use crate::state::homes::{self, FIRST_SLOT, TaskVolume};
+use crate::state::primaries::{self, FIRST_SLOT, TaskVolume};
 use crate::state::standbys::Standby;
 use crate::state::volume_operations::VolumeOperation;
 use common::node::Node;
@@ -21,12 +21,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Volumes that belong together, such as those of one task. A group has one home, is copied at one
-/// point in time, and moves as a whole.
+/// Volumes that belong together, such as those of one task. A group has one primary, is copied at
+/// one point in time, and moves as a whole.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeGroup {
-    pub home: NodeId,
-    /// The volumes on the home that skep can copy. There is at least one.
+    pub primary: NodeId,
+    /// The volumes on the primary that skep can copy. There is at least one.
     pub volumes: BTreeSet<VolumeName>,
     /// Those of them to which a service may write.
     pub written: BTreeSet<VolumeName>,
@@ -69,7 +69,7 @@ struct Graph {
     uses: BTreeMap<VolumeName, Vec<Use>>,
 }
 
-/// Returns the groups of all volumes that have a home.
+/// Returns the groups of all volumes that have a primary.
 pub fn groups(state: &State) -> Vec<VolumeGroup> {
     let graph = Graph::of(state);
     let mut seen = BTreeSet::new();
@@ -78,7 +78,7 @@ pub fn groups(state: &State) -> Vec<VolumeGroup> {
     for volume in state.volumes() {
         if !seen.contains(&volume.name) {
             let connected = graph.connected_to(&volume.name);
-            groups.extend(graph.split_by_home(state, &connected));
+            groups.extend(graph.split_by_primary(state, &connected));
             seen.extend(connected);
         }
     }
@@ -94,7 +94,7 @@ pub fn group_of(state: &State, volume: &VolumeName) -> Option<VolumeGroup> {
 /// Returns the group that the volume would have without the rest of its stack.
 pub(crate) fn unjoined_group_of(state: &State, volume: &VolumeName) -> Option<VolumeGroup> {
     let graph = Graph::of(state);
-    let groups = graph.split_by_home(state, &graph.connected_to(volume));
+    let groups = graph.split_by_primary(state, &graph.connected_to(volume));
     groups.into_iter().find(|it| it.volumes.contains(volume))
 }
 
@@ -111,9 +111,9 @@ pub fn is_copyable(state: &State, volume: &Volume) -> bool {
     volume.is_data() && is_local && is_own_folder
 }
 
-/// Whether two volumes have the same folder on their home, or one is inside the other.
+/// Whether two volumes have the same folder on their primary, or one is inside the other.
 pub(crate) fn share_files(one: &Volume, other: &Volume) -> bool {
-    if one.name == other.name || one.home_node() != other.home_node() {
+    if one.name == other.name || one.primary_node() != other.primary_node() {
         return false;
     }
     let paths = path_on_node(one).zip(path_on_node(other));
@@ -129,14 +129,14 @@ fn path_on_node(volume: &Volume) -> Option<&Path> {
     }
 }
 
-/// Returns the task's volumes among these, if their home decides where it runs.
+/// Returns the task's volumes among these, if their primary decides where it runs.
 pub(crate) fn tied_mounts<'a>(
     state: &'a State,
     task: &Task,
     volumes: &BTreeSet<VolumeName>,
 ) -> Vec<TaskVolume<'a>> {
-    let mut mounts = homes::volumes_of_task(state, task);
-    mounts.retain(|it| it.tie.sets_home() && volumes.contains(&it.name));
+    let mut mounts = primaries::volumes_of_task(state, task);
+    mounts.retain(|it| it.tie.sets_primary() && volumes.contains(&it.name));
     mounts
 }
 
@@ -193,7 +193,7 @@ impl VolumeGroup {
     }
 
     pub fn is_copied_by(&self, standby: &Standby) -> bool {
-        standby.primary == self.home && standby.volumes == self.volumes
+        standby.primary == self.primary && standby.volumes == self.volumes
     }
 
     /// The move, failover or restore that is under way.
@@ -208,26 +208,26 @@ impl VolumeGroup {
         volumes.any(|it| state.operation_on(it).is_some())
     }
 
-    /// Whether the home has created all of the volumes.
+    /// Whether the primary has created all of the volumes.
     pub fn exists(&self, state: &State) -> bool {
-        let is_kept = |it| state.phase_on(it, self.home) == Some(VolumeHolderPhase::Kept);
+        let is_kept = |it| state.phase_on(it, self.primary) == Some(VolumeHolderPhase::Present);
         self.volumes.iter().all(is_kept)
     }
 
     /// Whether a task on the node writes to its own volume of the same name.
     pub(crate) fn has_other_writer_on(&self, state: &State, node: NodeId) -> bool {
         let writes = |task: &Arc<Task>| {
-            let mut mounts = homes::volumes_of_task(state, task).into_iter();
+            let mut mounts = primaries::volumes_of_task(state, task).into_iter();
             mounts.any(|it| it.source.is_writable && self.volumes.contains(&it.name))
         };
         state.tasks_on(node).filter(|it| it.is_live()).any(writes)
     }
 
-    /// Whether the node has another kind of processor than the home. The files of a database such
-    /// as PostgreSQL differ between those.
+    /// Whether the node has another kind of processor than the primary. The files of a database
+    /// such as PostgreSQL differ between those.
     pub(crate) fn has_other_processor(&self, state: &State, node: &Node) -> bool {
-        let home = state.node(self.home);
-        home.is_some_and(|it| it.description.platform.arch != node.description.platform.arch)
+        let primary = state.node(self.primary);
+        primary.is_some_and(|it| it.description.platform.arch != node.description.platform.arch)
     }
 }
 
@@ -236,7 +236,7 @@ pub(crate) fn outermost(volumes: &BTreeSet<VolumeName>) -> impl Iterator<Item = 
     let is_inside = |inner| {
         volumes
             .iter()
-            .any(|outer| homes::contains_path(outer, inner))
+            .any(|outer| primaries::contains_path(outer, inner))
     };
     volumes.iter().filter(move |it| !is_inside(it))
 }
@@ -253,7 +253,7 @@ impl Graph {
 
         // The job of `skep run` only borrows the volumes, and must not change their group.
         for service in state.active_services() {
-            if homes::has_sources(service, &service.spec.task) && !service.spec.is_one_off() {
+            if primaries::has_sources(service, &service.spec.task) && !service.spec.is_one_off() {
                 graph.add_service(state, service);
             }
         }
@@ -267,8 +267,8 @@ impl Graph {
             .filter(|it| it.name.kind() == VolumeKind::Bind && it.is_data())
         {
             let parents = parent_paths(volume.name.source()).map(VolumeName::new);
-            for parent in parents.filter(|it| state.home(it) == volume.home_node()) {
-                if volume.home.is_some() {
+            for parent in parents.filter(|it| state.primary(it) == volume.primary_node()) {
+                if volume.primary.is_some() {
                     graph.link(&volume.name, &parent);
                 }
             }
@@ -294,7 +294,7 @@ impl Graph {
 
     fn add_service(&mut self, state: &State, service: &Service) {
         let spec = &service.spec.task;
-        let of_first_slot = homes::volumes(state, service, spec, FIRST_SLOT);
+        let of_first_slot = primaries::volumes(state, service, spec, FIRST_SLOT);
 
         let mut slot_count = 1;
         if of_first_slot.iter().any(|it| it.source.is_per_slot()) {
@@ -302,8 +302,8 @@ impl Graph {
         }
 
         for number in 1..=slot_count {
-            let mut mounts = homes::volumes(state, service, spec, Slot::Replica(number));
-            mounts.retain(|it| it.tie.sets_home());
+            let mut mounts = primaries::volumes(state, service, spec, Slot::Replica(number));
+            mounts.retain(|it| it.tie.sets_primary());
 
             for mount in &mounts {
                 self.link(&mounts[0].name, &mount.name);
@@ -320,8 +320,9 @@ impl Graph {
     /// All services that share a network run on one node.
     fn add_sidecar(&mut self, state: &State, sidecar: &Service) {
         let members = state.sharing_network(sidecar);
-        let mounts = members.flat_map(|it| homes::volumes(state, it, &it.spec.task, FIRST_SLOT));
-        let tied: Vec<TaskVolume<'_>> = mounts.filter(|it| it.tie.sets_home()).collect();
+        let mounts =
+            members.flat_map(|it| primaries::volumes(state, it, &it.spec.task, FIRST_SLOT));
+        let tied: Vec<TaskVolume<'_>> = mounts.filter(|it| it.tie.sets_primary()).collect();
 
         for mount in &tied {
             self.link(&tied[0].name, &mount.name);
@@ -347,22 +348,29 @@ impl Graph {
         connected
     }
 
-    /// Connected volumes have several homes only if a user has changed one of them.
-    fn split_by_home(&self, state: &State, connected: &BTreeSet<VolumeName>) -> Vec<VolumeGroup> {
-        let mut by_home: BTreeMap<NodeId, BTreeSet<VolumeName>> = BTreeMap::new();
-        let mut with_home = BTreeSet::new();
+    /// Connected volumes have several primaries only if a user has changed one of them.
+    fn split_by_primary(
+        &self,
+        state: &State,
+        connected: &BTreeSet<VolumeName>,
+    ) -> Vec<VolumeGroup> {
+        let mut by_primary: BTreeMap<NodeId, BTreeSet<VolumeName>> = BTreeMap::new();
+        let mut with_primary = BTreeSet::new();
 
         for volume in connected.iter().filter_map(|it| state.volume(it)) {
-            let Some(home) = volume.home_node() else {
+            let Some(primary) = volume.primary_node() else {
                 continue;
             };
-            with_home.insert(volume.name.clone());
+            with_primary.insert(volume.name.clone());
             if is_copyable(state, volume) {
-                by_home.entry(home).or_default().insert(volume.name.clone());
+                by_primary
+                    .entry(primary)
+                    .or_default()
+                    .insert(volume.name.clone());
             }
         }
 
-        let group = |(home, volumes): (NodeId, BTreeSet<VolumeName>)| {
+        let group = |(primary, volumes): (NodeId, BTreeSet<VolumeName>)| {
             let uses: Vec<&Use> = volumes
                 .iter()
                 .filter_map(|it| self.uses.get(it))
@@ -380,9 +388,9 @@ impl Graph {
             };
 
             VolumeGroup {
-                home,
+                primary,
                 written: volumes.iter().filter(is_written).cloned().collect(),
-                anchors: &with_home - &volumes,
+                anchors: &with_primary - &volumes,
                 services: uses.iter().map(|it| it.service).collect(),
                 writers: writing.map(|it| it.service).collect(),
                 of_spec: policies.max_by_key(|(_, it)| it.copies),
@@ -391,6 +399,6 @@ impl Graph {
                 volumes,
             }
         };
-        by_home.into_iter().map(group).collect()
+        by_primary.into_iter().map(group).collect()
     }
 }

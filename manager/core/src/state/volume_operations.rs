@@ -19,7 +19,9 @@ use crate::state::snapshots::SnapshotState;
 use crate::state::{State, volume_groups};
 use common::volume::replication::{Restore, RestoreSource};
 use common::volume::snapshot::SnapshotKind;
-use common::volume::{Home, HomeReason, LostWrites, VolumeHolderPhase, VolumeName, VolumeOptions};
+use common::volume::{
+    LostWrites, Primary, PrimaryReason, VolumeHolderPhase, VolumeName, VolumeOptions,
+};
 use common::{IdGen, NodeId, SnapshotId, Stamp, Timestamp, Version, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -355,7 +357,7 @@ impl State {
             return Err(Conflict::IdTaken(id.to_string()));
         }
 
-        let is_elsewhere = self.common_home(volumes).is_some_and(|it| it != target);
+        let is_elsewhere = self.common_primary(volumes).is_some_and(|it| it != target);
         let step = match kind {
             OperationKind::Move if is_elsewhere => Step::Preparing,
             OperationKind::Failover(_) if is_elsewhere && uses_standby => Step::Stopping,
@@ -367,7 +369,9 @@ impl State {
             id,
             kind: kind.clone(),
             volumes: volumes.clone(),
-            source: self.home(first).expect("each volume has a primary by now"),
+            source: self
+                .primary(first)
+                .expect("each volume has a primary by now"),
             target,
             epoch,
             started_at: self.clock().at,
@@ -399,11 +403,11 @@ impl State {
             if self.phase_on(name, target) == Some(VolumeHolderPhase::Leaving) {
                 return Err(Conflict::VolumeBeingRemoved(name.clone()));
             }
-            if self.home(name).is_none() {
+            if self.primary(name).is_none() {
                 self.make_primary(
                     name,
                     target,
-                    HomeReason::Restore,
+                    PrimaryReason::Restore,
                     VolumeHolderPhase::Expected,
                 );
             }
@@ -444,13 +448,14 @@ impl State {
         self.record_milestone();
 
         let reason = match operation.kind {
-            OperationKind::Move => HomeReason::Move,
-            OperationKind::Failover(_) => HomeReason::Failover,
-            OperationKind::Restore(_) => HomeReason::Restore,
+            OperationKind::Move => PrimaryReason::Move,
+            OperationKind::Failover(_) => PrimaryReason::Failover,
+            OperationKind::Restore(_) => PrimaryReason::Restore,
         };
         for name in &operation.volumes {
             let lost_writes = self.lost_writes_after(operation, name, synced_at);
-            let volume = self.make_primary(name, operation.target, reason, VolumeHolderPhase::Kept);
+            let volume =
+                self.make_primary(name, operation.target, reason, VolumeHolderPhase::Present);
             volume.epoch = volume.epoch.max(operation.epoch);
             volume.lost_writes = lost_writes;
         }
@@ -481,7 +486,7 @@ impl State {
     fn archive_former_primaries(&mut self, operation: &VolumeOperation) {
         let mut by_node: BTreeMap<NodeId, BTreeSet<VolumeName>> = BTreeMap::new();
         for name in &operation.volumes {
-            if let Some(former) = self.home(name).filter(|it| *it != operation.target) {
+            if let Some(former) = self.primary(name).filter(|it| *it != operation.target) {
                 by_node.entry(former).or_default().insert(name.clone());
             }
         }
@@ -520,7 +525,7 @@ impl State {
             OperationKind::Restore(_) => None,
             OperationKind::Failover(Initiator::Policy | Initiator::Rejoin) if !is_lossless => {
                 Some(LostWrites {
-                    former_home: self.holder_name(name, operation.source),
+                    former_primary: self.holder_name(name, operation.source),
                     after: synced_at,
                     failed_over_at: self.clock().wall,
                     earlier_failovers: earlier.map_or(0, |it| it.earlier_failovers + 1),
@@ -535,13 +540,13 @@ impl State {
         &mut self,
         name: &VolumeName,
         node: NodeId,
-        reason: HomeReason,
+        reason: PrimaryReason,
         phase: VolumeHolderPhase,
     ) -> &mut common::volume::Volume {
         // The data may be in a new named volume, so nothing that the node has reported still holds.
         self.drop_holder(name, node);
         let volume = self.add_holder(name, &VolumeOptions::default(), node, phase);
-        volume.home = Some(Home { node, reason });
+        volume.primary = Some(Primary { node, reason });
         volume
     }
 

@@ -1,19 +1,19 @@
-//! The records of volumes: their homes, their owners, and the nodes that have a copy.
+//! The records of volumes: their primaries, their owners, and the nodes that have a copy.
 //!
-//! A home is set in the same change that places the volume's first task, so no failure can come
+//! A primary is set in the same change that places the volume's first task, so no failure can come
 //! between a write and its record. After that, only a user's command or a failover changes it. The
-//! one exception is a home whose node has rejected all its tasks: nothing was written there.
+//! one exception is a primary whose node has rejected all its tasks: nothing was written there.
 
 use crate::state::State;
 use crate::state::change::VolumeChange;
-use crate::state::homes::{self, TaskVolume, Tie};
 use crate::state::outcome::{Conflict, Event, Outcome};
+use crate::state::primaries::{self, TaskVolume, Tie};
 use common::container::VolumeMount;
 use common::node::{DownReason, Node, NodeState};
 use common::service::{Mode, Service, ServiceSpec, UPDATE_HOOK_LABEL};
 use common::task::{Task, TaskState};
 use common::volume::{
-    Home, HomeReason, NodeIdentity, Volume, VolumeHolder, VolumeHolderPhase, VolumeInstance,
+    NodeIdentity, Primary, PrimaryReason, Volume, VolumeHolder, VolumeHolderPhase, VolumeInstance,
     VolumeKind, VolumeName, VolumeOptions,
 };
 use common::{Name, NodeId, ServiceId};
@@ -38,30 +38,30 @@ impl State {
         self.tables.volumes.values()
     }
 
-    /// The volume's home, which may be a removed node.
-    pub fn home(&self, volume: &VolumeName) -> Option<NodeId> {
-        self.volume(volume)?.home_node()
+    /// The volume's primary, which may be a removed node.
+    pub fn primary(&self, volume: &VolumeName) -> Option<NodeId> {
+        self.volume(volume)?.primary_node()
     }
 
     /// The primary of the volumes, if they all have the same one.
-    pub(crate) fn common_home(&self, volumes: &BTreeSet<VolumeName>) -> Option<NodeId> {
-        let first = self.home(volumes.first()?)?;
+    pub(crate) fn common_primary(&self, volumes: &BTreeSet<VolumeName>) -> Option<NodeId> {
+        let first = self.primary(volumes.first()?)?;
         volumes
             .iter()
-            .all(|it| self.home(it) == Some(first))
+            .all(|it| self.primary(it) == Some(first))
             .then_some(first)
     }
 
     /// Whether files that the node has under the volume's name would be unknown, and of no use.
     /// If the primary was removed, they may be the live data: its machine can join again.
     pub(crate) fn is_stray_on(&self, node: NodeId, name: &VolumeName) -> bool {
-        let has_primary = self.home(name).is_some_and(|it| self.node(it).is_some());
+        let has_primary = self.primary(name).is_some_and(|it| self.node(it).is_some());
 
         self.volume(name).is_some_and(|volume| {
             has_primary
                 && !volume.holders.contains_key(&node)
                 && self.operation_on(name).is_none()
-                && self.is_unused_beside_home(volume, node)
+                && self.is_unused_beside_primary(volume, node)
         })
     }
 
@@ -127,18 +127,18 @@ impl State {
     }
 
     pub(crate) fn is_mounted_by(&self, task: &Task, volume: &VolumeName) -> bool {
-        homes::volumes_of_task(self, task)
+        primaries::volumes_of_task(self, task)
             .iter()
             .any(|it| it.name == *volume)
     }
 
-    /// Whether the node has a copy beside the home, which no task uses or is going to use.
-    pub fn is_unused_beside_home(&self, volume: &Volume, node: NodeId) -> bool {
-        let is_beside_home = volume.home_node().is_some_and(|home| home != node);
+    /// Whether the node has a copy beside the primary, which no task uses or is going to use.
+    pub fn is_unused_beside_primary(&self, volume: &Volume, node: NodeId) -> bool {
+        let is_beside_primary = volume.primary_node().is_some_and(|primary| primary != node);
         let mut tasks = self
             .tasks_on(node)
             .filter(|it| !it.status.state.is_terminal());
-        is_beside_home && !tasks.any(|it| self.is_mounted_by(it, &volume.name))
+        is_beside_primary && !tasks.any(|it| self.is_mounted_by(it, &volume.name))
     }
 
     /// The machine of a node that has left the cluster or was removed. It may join again.
@@ -167,7 +167,7 @@ impl State {
         if !nodes.is_empty()
             && nodes
                 .iter()
-                .all(|node| self.is_unused_beside_home(volume, *node))
+                .all(|node| self.is_unused_beside_primary(volume, *node))
         {
             return Ok(());
         }
@@ -179,7 +179,7 @@ impl State {
     }
 
     fn is_in_spec(&self, service: &Service, volume: &VolumeName) -> bool {
-        homes::volumes_of_service(self, service)
+        primaries::volumes_of_service(self, service)
             .iter()
             .any(|it| it.name == *volume)
     }
@@ -232,13 +232,13 @@ impl State {
                 options,
             } => {
                 self.node(*node).ok_or(Conflict::NoSuchNode(*node))?;
-                let recorded = self.add_holder(volume, options, *node, VolumeHolderPhase::Kept);
-                recorded.home.get_or_insert(Home {
+                let recorded = self.add_holder(volume, options, *node, VolumeHolderPhase::Present);
+                recorded.primary.get_or_insert(Primary {
                     node: *node,
-                    reason: HomeReason::Command,
+                    reason: PrimaryReason::Command,
                 });
             }
-            VolumeChange::SetHome { volume, home } => self.set_home(volume, *home)?,
+            VolumeChange::SetPrimary { volume, primary } => self.set_primary(volume, *primary)?,
             VolumeChange::Found { volume, node } => self.record_found(volume, *node, false)?,
             VolumeChange::FoundBeforeTask { volume, node } => {
                 self.record_found(volume, *node, true)?;
@@ -283,25 +283,25 @@ impl State {
         Ok(Event::VolumesChanged)
     }
 
-    fn set_home(&mut self, name: &VolumeName, home: Home) -> Result<(), Conflict> {
-        self.node(home.node)
-            .ok_or(Conflict::NoSuchNode(home.node))?;
-        if self.phase_on(name, home.node) == Some(VolumeHolderPhase::Leaving) {
+    fn set_primary(&mut self, name: &VolumeName, primary: Primary) -> Result<(), Conflict> {
+        self.node(primary.node)
+            .ok_or(Conflict::NoSuchNode(primary.node))?;
+        if self.phase_on(name, primary.node) == Some(VolumeHolderPhase::Leaving) {
             return Err(Conflict::VolumeBeingRemoved(name.clone()));
         }
-        // A deployment was checked against a state without a home, and must not move one.
-        let is_moved = self.home(name).is_some_and(|it| it != home.node);
-        if is_moved && home.reason != HomeReason::Command {
+        // A deployment was checked against a state without a primary, and must not move one.
+        let is_moved = self.primary(name).is_some_and(|it| it != primary.node);
+        if is_moved && primary.reason != PrimaryReason::Command {
             return Err(Conflict::Outdated);
         }
-        if self.home(name) != Some(home.node) {
+        if self.primary(name) != Some(primary.node) {
             self.check_not_moving(name)?;
             self.abandon_data(name);
         }
 
         let options = VolumeOptions::default();
-        let volume = self.add_holder(name, &options, home.node, VolumeHolderPhase::Expected);
-        volume.home = Some(home);
+        let volume = self.add_holder(name, &options, primary.node, VolumeHolderPhase::Expected);
+        volume.primary = Some(primary);
         volume.move_failure = None;
         Ok(())
     }
@@ -323,13 +323,13 @@ impl State {
         };
         drop(mounted);
 
-        let volume = self.add_holder(name, &options, node, VolumeHolderPhase::Kept);
+        let volume = self.add_holder(name, &options, node, VolumeHolderPhase::Present);
         if is_older_than_task
-            && let Some(home) = &mut volume.home
-            && home.node == node
-            && home.reason == HomeReason::FirstTask
+            && let Some(primary) = &mut volume.primary
+            && primary.node == node
+            && primary.reason == PrimaryReason::FirstTask
         {
-            home.reason = HomeReason::ExistingData;
+            primary.reason = PrimaryReason::ExistingData;
         }
 
         // A user may have forgotten the volume while the node was cut off, and its task ran on.
@@ -368,8 +368,8 @@ impl State {
                 ..holder
             });
 
-            if let Some(home) = volume.home.as_mut().filter(|it| it.node == previous) {
-                home.node = node;
+            if let Some(primary) = volume.primary.as_mut().filter(|it| it.node == previous) {
+                primary.node = node;
             }
         }
         Ok(())
@@ -381,7 +381,7 @@ impl State {
         nodes: &BTreeSet<NodeId>,
     ) -> Result<(), Conflict> {
         self.check_removable(name, nodes)?;
-        let removes_home = self.home(name).is_some_and(|it| nodes.contains(&it));
+        let removes_primary = self.primary(name).is_some_and(|it| nodes.contains(&it));
 
         for node in nodes {
             // skep deletes no files of the host, and cannot reach a removed node.
@@ -392,7 +392,7 @@ impl State {
             }
         }
 
-        if removes_home {
+        if removes_primary {
             self.abandon_data(name);
         }
         Ok(())
@@ -404,7 +404,7 @@ impl State {
         nodes: &BTreeSet<NodeId>,
     ) -> Result<(), Conflict> {
         self.check_not_moving(name)?;
-        if self.home(name).is_some_and(|it| nodes.contains(&it)) {
+        if self.primary(name).is_some_and(|it| nodes.contains(&it)) {
             self.abandon_data(name);
         }
 
@@ -412,7 +412,7 @@ impl State {
             self.drop_holder(name, *node);
         }
 
-        // A task that still runs keeps writing, so its node is the home again.
+        // A task that still runs keeps writing, so its node is the primary again.
         let on_up_nodes = nodes.iter().filter(|it| self.is_up(**it));
         let tasks = on_up_nodes
             .flat_map(|it| self.tasks_on(*it))
@@ -428,13 +428,13 @@ impl State {
         Ok(())
     }
 
-    /// Records owners and homes. Call this after a service was created or has a new spec.
+    /// Records owners and primaries. Call this after a service was created or has a new spec.
     pub(crate) fn record_volumes_of_service(&mut self, id: ServiceId) {
         let Some(service) = self.service(id).cloned() else {
             return;
         };
         let is_owner = |it: &Arc<Volume>| it.owners.contains_key(&service.spec.name);
-        if !homes::has_sources(&service, &service.spec.task) && !self.volumes().any(is_owner) {
+        if !primaries::has_sources(&service, &service.spec.task) && !self.volumes().any(is_owner) {
             return;
         }
 
@@ -458,11 +458,11 @@ impl State {
     /// Two services with the same path mean two directories if their constraints keep them apart,
     /// such as a database and its replica with `/data` on two nodes.
     fn separate_paths(&mut self, service: &Service) {
-        let volumes = homes::volumes_of_service(self, service);
+        let volumes = primaries::volumes_of_service(self, service);
         let paths = volumes
             .iter()
             .filter(|it| it.name.kind() == VolumeKind::Bind);
-        let tied = paths.filter(|it| it.tie == Tie::Home && !it.source.is_relative);
+        let tied = paths.filter(|it| it.tie == Tie::Primary && !it.source.is_relative);
 
         for volume in tied {
             let recorded = self.volume(&volume.name);
@@ -480,9 +480,11 @@ impl State {
             || self
                 .tasks_of(service.id)
                 .any(|it| self.has_run_with(it, volume));
-        // No constraint keeps a service from a removed home, whose machine may join again.
-        let is_home_removed = volume.home_node().is_some_and(|it| self.node(it).is_none());
-        if is_own || volume.owners.is_empty() || is_home_removed {
+        // No constraint keeps a service from a removed primary, whose machine may join again.
+        let is_primary_removed = volume
+            .primary_node()
+            .is_some_and(|it| self.node(it).is_none());
+        if is_own || volume.owners.is_empty() || is_primary_removed {
             return false;
         }
 
@@ -492,27 +494,28 @@ impl State {
                 .keys()
                 .filter_map(|it| self.service_named(it.as_str()))
         };
-        let may_be_home = |node: &Node| match volume.home_node() {
-            Some(home) => home == node.id,
+        let may_be_primary = |node: &Node| match volume.primary_node() {
+            Some(primary) => primary == node.id,
             None => owners().all(|it| it.spec.task.allows(node)),
         };
         let mut allowed = self
             .nodes()
             .filter(|it| service.spec.task.allows(it))
             .peekable();
-        allowed.peek().is_some() && !allowed.any(|it| may_be_home(it))
+        allowed.peek().is_some() && !allowed.any(|it| may_be_primary(it))
     }
 
     fn has_run_with(&self, task: &Task, volume: &Volume) -> bool {
-        let is_at_home = volume.home.is_some() && task.placement.node() == volume.home_node();
-        is_at_home && self.is_mounted_by(task, &volume.name)
+        let is_on_primary =
+            volume.primary.is_some() && task.placement.node() == volume.primary_node();
+        is_on_primary && self.is_mounted_by(task, &volume.name)
     }
 
     fn record_owner(&mut self, service: &Service) {
         let name = &service.spec.name;
 
-        for volume in homes::volumes_of_service(self, service) {
-            if homes::is_owned_by(service, &volume) {
+        for volume in primaries::volumes_of_service(self, service) {
+            if primaries::is_owned_by(service, &volume) {
                 let Mounted { options, .. } = Mounted::from(&volume);
                 let record = self.add_record(&volume.name, &options);
                 record
@@ -524,39 +527,39 @@ impl State {
         }
     }
 
-    /// Refuses a placement that was planned before a user changed a home.
-    pub(crate) fn check_homes(&self, task: &Task) -> Result<(), Conflict> {
+    /// Refuses a placement that was planned before a user changed a primary.
+    pub(crate) fn check_primaries(&self, task: &Task) -> Result<(), Conflict> {
         let Some(node) = task.placement.node() else {
             return Ok(());
         };
-        match homes::forbidding_volume(self, task, node) {
+        match primaries::forbidding_volume(self, task, node) {
             Some(_) => Err(Conflict::Outdated),
             None => Ok(()),
         }
     }
 
-    /// The task may write from now on, so its node becomes the home of volumes without one.
+    /// The task may write from now on, so its node becomes the primary of volumes without one.
     pub(crate) fn record_placement(&mut self, task: &Task) {
         debug_assert!(
-            self.check_homes(task).is_ok(),
+            self.check_primaries(task).is_ok(),
             "a task is placed only where its data is"
         );
-        self.record_homes(task, self.mounted_by(task));
+        self.record_primaries(task, self.mounted_by(task));
     }
 
-    /// Records the homes for a task that was placed before it had ties. The scheduler has not
+    /// Records the primaries for a task that was placed before it had ties. The scheduler has not
     /// looked for the data then, so a reader's node says nothing about what others have written.
     pub(super) fn record_writer(&mut self, task: &Task) {
-        let volumes = homes::volumes_of_task(self, task);
+        let volumes = primaries::volumes_of_task(self, task);
         let written = volumes
             .iter()
             .filter(|it| it.source.is_writable || it.is_input())
             .map(Mounted::from)
             .collect();
-        self.record_homes(task, written);
+        self.record_primaries(task, written);
     }
 
-    fn record_homes(&mut self, task: &Task, volumes: Vec<Mounted>) {
+    fn record_primaries(&mut self, task: &Task, volumes: Vec<Mounted>) {
         let Some(node) = task.placement.node().filter(|it| self.node(*it).is_some()) else {
             return;
         };
@@ -569,13 +572,13 @@ impl State {
         } in volumes
         {
             let is_leaving = self.phase_on(&name, node) == Some(VolumeHolderPhase::Leaving);
-            if tie.sets_home() && self.home(&name).is_none() && !is_leaving {
+            if tie.sets_primary() && self.primary(&name).is_none() && !is_leaving {
                 let is_new = self.volume(&name).is_none();
                 let volume = self.add_holder(&name, &options, node, VolumeHolderPhase::Expected);
                 volume.is_input |= is_new && is_input;
-                volume.home = Some(Home {
+                volume.primary = Some(Primary {
                     node,
-                    reason: HomeReason::FirstTask,
+                    reason: PrimaryReason::FirstTask,
                 });
             }
         }
@@ -594,7 +597,7 @@ impl State {
             // A path is only worth a record if some task is tied to it.
             let is_recorded = name.kind() == VolumeKind::Named || self.volume(&name).is_some();
             if is_recorded && tie != Tie::Shared {
-                self.add_holder(&name, &options, node, VolumeHolderPhase::Kept);
+                self.add_holder(&name, &options, node, VolumeHolderPhase::Present);
             }
         }
     }
@@ -611,20 +614,20 @@ impl State {
             && let Some(holder) = volume.holders.get_mut(&node)
         {
             holder.phase = VolumeHolderPhase::Leaving;
-            volume.home.take_if(|it| it.node == node);
+            volume.primary.take_if(|it| it.node == node);
         }
     }
 
-    /// Gives up homes that only rejected tasks have had, so that another node can run them.
+    /// Gives up primaries that only rejected tasks have had, so that another node can run them.
     pub(crate) fn record_rejection(&mut self, task: &Task, node: NodeId) {
-        let first_choice = Some(Home {
+        let first_choice = Some(Primary {
             node,
-            reason: HomeReason::FirstTask,
+            reason: PrimaryReason::FirstTask,
         });
 
         for Mounted { name, .. } in self.mounted_by(task) {
             let is_unused = self.volume(&name).is_some_and(|it| {
-                it.home == first_choice && it.phase_on(node) == Some(VolumeHolderPhase::Expected)
+                it.primary == first_choice && it.phase_on(node) == Some(VolumeHolderPhase::Expected)
             });
             let may_write = |it: &Arc<Task>| {
                 it.status.state != TaskState::Rejected && self.is_mounted_by(it, &name)
@@ -636,7 +639,7 @@ impl State {
         }
     }
 
-    /// The data stays on the machine's disk, so volumes with a home keep their record of it.
+    /// The data stays on the machine's disk, so volumes with a primary keep their record of it.
     pub(crate) fn record_removed_node(&mut self, node: &Node) {
         let identity = self.identity(node);
         let held = self
@@ -644,7 +647,7 @@ impl State {
             .filter(|it| it.holders.contains_key(&node.id));
 
         for volume in held.cloned().collect::<Vec<_>>() {
-            if volume.home.is_none() || volume.is_leaving(node.id) {
+            if volume.primary.is_none() || volume.is_leaving(node.id) {
                 self.drop_holder(&volume.name, node.id);
             } else if let Some(volume) = self.volume_mut(&volume.name)
                 && let Some(holder) = volume.holders.get_mut(&node.id)
@@ -670,7 +673,7 @@ impl State {
     }
 
     fn mounted_by(&self, task: &Task) -> Vec<Mounted> {
-        homes::volumes_of_task(self, task)
+        primaries::volumes_of_task(self, task)
             .iter()
             .map(Mounted::from)
             .collect()
@@ -712,7 +715,7 @@ impl State {
     pub(super) fn drop_holder(&mut self, name: &VolumeName, node: NodeId) {
         if let Some(volume) = self.volume_mut(name) {
             volume.holders.remove(&node);
-            volume.home.take_if(|it| it.node == node);
+            volume.primary.take_if(|it| it.node == node);
         }
     }
 
@@ -723,8 +726,8 @@ impl State {
             return false;
         }
 
-        let home_of_data = self.home(&VolumeName::new(volume.name.source()));
-        let is_written = home_of_data.is_some() && home_of_data == volume.home_node();
+        let primary_of_data = self.primary(&VolumeName::new(volume.name.source()));
+        let is_written = primary_of_data.is_some() && primary_of_data == volume.primary_node();
         is_written || self.services_with_volume(&volume.name).next().is_none()
     }
 

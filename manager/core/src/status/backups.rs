@@ -76,7 +76,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
 
     for (part, failure) in &backups.failures {
         // The volume was removed since.
-        if matches!(part, BackupPart::Volumes(it) if view.state.home(it).is_none()) {
+        if matches!(part, BackupPart::Volumes(it) if view.state.primary(it).is_none()) {
             continue;
         }
 
@@ -86,7 +86,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
         if let BackupPart::Volumes(volume) = part {
             failed.caused_by = view
                 .state
-                .home(volume)
+                .primary(volume)
                 .and_then(|it| causes::node_down(view.state, it))
                 .or_else(|| problem_of_missing(view, volume));
         }
@@ -122,7 +122,7 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
     problems
 }
 
-/// Returns the problem that the volume's group has if its home lacks some of it.
+/// Returns the problem that the volume's group has if its primary lacks some of it.
 fn problem_of_missing(view: ClusterView<'_>, volume: &VolumeName) -> Option<ProblemId> {
     let group = volume_groups::group_of(view.state, volume)?;
     data::missing_volume(view, &group)?;
@@ -168,8 +168,8 @@ fn remedies(view: ClusterView<'_>, part: &BackupPart, failure: &BackupFailure) -
 /// Whether a restore or a failover has given the volume other data since then.
 fn was_replaced_after(view: ClusterView<'_>, name: &VolumeName, time: WallTime) -> bool {
     let volume = view.state.volume(name);
-    let at_home = volume.and_then(|it| it.holders.get(&it.home_node()?));
-    at_home.is_some_and(|it| it.since.wall > time)
+    let on_primary = volume.and_then(|it| it.holders.get(&it.primary_node()?));
+    on_primary.is_some_and(|it| it.since.wall > time)
 }
 
 fn of_damage(view: ClusterView<'_>) -> Option<Problem> {

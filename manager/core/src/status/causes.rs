@@ -116,7 +116,7 @@ fn of_data(
         None => [ProblemKind::FailoverPossible, ProblemKind::DataMissing],
     };
     find(causes, kinds, &Subject::Volume(group.name().clone()))
-        .or_else(|| node_down(state, group.home))
+        .or_else(|| node_down(state, group.primary))
 }
 
 fn of_wait(

@@ -1,4 +1,4 @@
-//! Whether the data of a group is at its home, and whether a failover has lost some of it.
+//! Whether the data of a group is at its primary, and whether a failover has lost some of it.
 
 use super::diagnosis::remedy;
 use super::diagnosis::replace_data;
@@ -20,7 +20,7 @@ use common::formats::units::display_duration;
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
 use common::status::{Remedy, RemedyAction};
 use common::time::calendar::rfc3339;
-use common::volume::home_report::DiskFailure;
+use common::volume::primary_report::DiskFailure;
 use common::volume::replication::FailureKind;
 use common::volume::{PathState, VolumeHolderPhase, VolumeName};
 use common::{IdGen, NodeId, Timestamp};
@@ -33,7 +33,7 @@ pub(super) fn problems(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<Proble
     let of_primary = if let Some(operation) = group.operation(view.state) {
         Some(of_operation(view, group, operation))
     } else if let Some(since) = view.with_draft(|draft| failover::failed_since(draft, group)) {
-        of_failed_home(view, group, since)
+        of_failed_primary(view, group, since)
     } else {
         of_missing_data(view, group)
             .or_else(|| of_diverged_standby(view, group))
@@ -99,14 +99,15 @@ pub(super) fn fail_over(
     })
 }
 
-/// Returns a volume that the home has had and reports as missing, at best one that a standby has.
+/// Returns a volume that the primary has had and reports as missing, at best one that a standby
+/// has.
 pub(super) fn missing_volume<'a>(
     view: ClusterView<'_>,
     group: &'a VolumeGroup,
 ) -> Option<&'a VolumeName> {
     let missing = group.volumes.iter().filter(|volume| {
-        view.state.phase_on(volume, group.home) == Some(VolumeHolderPhase::Kept)
-            && view.volume_state(group.home, volume) == Some(PathState::Missing)
+        view.state.phase_on(volume, group.primary) == Some(VolumeHolderPhase::Present)
+            && view.volume_state(group.primary, volume) == Some(PathState::Missing)
     });
     missing.min_by_key(|it| usable_standby(view, group, it).is_none())
 }
@@ -165,13 +166,16 @@ pub(super) fn of_operation(
     };
 
     if !problem.needs_attention() {
-        problem.caused_by = causes::node_down(state, group.home);
+        problem.caused_by = causes::node_down(state, group.primary);
         return problem;
     }
 
     problem.caused_by = causes::node_down(state, current.target);
     if helps_to_cancel(current) {
-        let purpose = format!("leave the data on {}", state.holder_name(name, group.home));
+        let purpose = format!(
+            "leave the data on {}",
+            state.holder_name(name, group.primary)
+        );
         let volume = name.to_string();
         problem
             .remedies
@@ -184,15 +188,19 @@ fn subject(group: &VolumeGroup) -> Subject {
     Subject::Volume(group.name().clone())
 }
 
-fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) -> Option<Problem> {
+fn of_failed_primary(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    since: Timestamp,
+) -> Option<Problem> {
     let state = view.state;
     let name = group.name();
-    let home = state.holder_name(name, group.home);
+    let primary = state.holder_name(name, group.primary);
     let has_standbys = group.standbys(state).next().is_some();
-    let is_removed = state.node(group.home).is_none();
-    let caused_by = causes::node_down(state, group.home);
+    let is_removed = state.node(group.primary).is_none();
+    let caused_by = causes::node_down(state, group.primary);
 
-    // Data that no service needs can wait for a home that is only down.
+    // Data that no service needs can wait for a primary that is only down.
     if group.services.is_empty() && (caused_by.is_some() || is_removed && !has_standbys) {
         return None;
     }
@@ -200,9 +208,9 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
     let failure = match view
         .with_draft(|draft| failed_disks::of_group(draft, group).map(|it| it.to_string()))
     {
-        Some(disk) => format!("{disk} on {home}"),
-        None if is_removed => format!("{name} is on {home}, which was removed"),
-        None => format!("{name} is on {home}, which is down"),
+        Some(disk) => format!("{disk} on {primary}"),
+        None if is_removed => format!("{name} is on {primary}, which was removed"),
+        None => format!("{name} is on {primary}, which is down"),
     };
 
     let mut volumes = std::iter::once(name).chain(&group.volumes);
@@ -213,8 +221,8 @@ fn of_failed_home(view: ClusterView<'_>, group: &VolumeGroup, since: Timestamp) 
             .unwrap_or_else(|| format!("{} has a standby", node_name(state, standby)));
         let summary = format!("{failure}; {outlook}");
         let is_missing =
-            |it| view.reported.volume_failure(group.home, it) == Some(DiskFailure::Missing);
-        let may_be_unmounted = state.is_up(group.home) && group.volumes.iter().any(is_missing);
+            |it| view.reported.volume_failure(group.primary, it) == Some(DiskFailure::Missing);
+        let may_be_unmounted = state.is_up(group.primary) && group.volumes.iter().any(is_missing);
         let hint = "if its disk is only not mounted, mount it instead, which loses nothing";
 
         return Some(Problem {
@@ -275,7 +283,10 @@ fn automatic_outlook(
 
 fn of_missing_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
     let name = missing_volume(view, group)?;
-    let failure = format!("{name} is missing on {}", node_name(view.state, group.home));
+    let failure = format!(
+        "{name} is missing on {}",
+        node_name(view.state, group.primary)
+    );
 
     let Some(standby) = usable_standby(view, group, name) else {
         return Some(without_standby(view, group, name, failure));
@@ -306,7 +317,7 @@ pub(super) fn of_diverged_standby(view: ClusterView<'_>, group: &VolumeGroup) ->
 
     let summary = format!(
         "{name} on {} lacks changes that its standby on {} has, so syncing has stopped",
-        node_name(state, group.home),
+        node_name(state, group.primary),
         node_name(state, node)
     );
     let mut problem = group_problem(ProblemKind::OldData, group, summary).because(reason);
@@ -366,7 +377,7 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
     let mut summary = format!(
         "{name} has failed over at {}, without anything that {} has written after {}",
         rfc3339(lost.failed_over_at),
-        lost.former_home,
+        lost.former_primary,
         lost.after.map_or("the last sync".to_owned(), rfc3339),
     );
     if lost.earlier_failovers > 0 {

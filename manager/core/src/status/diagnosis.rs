@@ -15,7 +15,7 @@ use crate::planner::crash_loop;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
 use crate::state::deployments::{DeploymentStep, StopReason};
-use crate::state::{homes, lookup};
+use crate::state::{lookup, primaries};
 use common::formats::units::display_bytes;
 use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
@@ -313,7 +313,7 @@ impl Examination<'_> {
                 self.problem(shown.remark, remedies.of_previous_writers(task))
             }
             (None, Some(node), _) => {
-                let volume = homes::pinning_volume(view.state, task, node.id);
+                let volume = primaries::pinning_volume(view.state, task, node.id);
                 self.problem(shown.remark, remedies.of_down_node(node, volume.as_ref()))
             }
             (None, None, Some((failed, failure))) => self.of_failure(failed, failure, is_converged),

@@ -45,7 +45,7 @@ pub(super) enum Expectation<'a> {
     Ports(&'a Service),
     /// Each node reaches the tasks that it needs on other nodes.
     Paths,
-    /// The volumes are at their home, or on the way to a new one.
+    /// The volumes are at their primary, or on the way to a new one.
     Data(&'a VolumeGroup),
     Standbys(&'a VolumeGroup),
     /// skep can copy all volumes that should have standbys.

@@ -6,7 +6,7 @@ use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
 use crate::planner::reported_state::SessionRefusal;
 use crate::planner::scheduler::filter;
-use crate::state::{State, homes, volume_groups};
+use crate::state::{State, primaries, volume_groups};
 use common::cluster::event::ObjectKind;
 use common::formats::text::one_line;
 use common::formats::units::{display_age, display_bytes};
@@ -69,7 +69,7 @@ pub fn problems(view: ClusterView<'_>, quorum: Quorum) -> Vec<Problem> {
         .collect();
     problems.extend(replications::problem_of_few_managers(&problems));
 
-    // The homes only seem to be down, and have newer data than this leader knows of.
+    // The primaries only seem to be down, and have newer data than this leader knows of.
     if problems.iter().any(|it| it.kind == ProblemKind::OldState) {
         problems.retain(|it| it.kind != ProblemKind::FailoverPossible);
     }
@@ -189,7 +189,7 @@ fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
     );
     let advice = "its own tasks may run with old data. Start the other managers, or use a newer \
                   card or backup. Or else give up those changes, and then run `skep volume update \
-                  --home` for each volume that has moved since";
+                  --primary` for each volume that has moved since";
     let command = "skep recover";
     Some(
         Problem::new(ProblemKind::OldState, Subject::Cluster, summary, command)
@@ -612,12 +612,13 @@ fn of_last_run(service: &Service) -> Option<Problem> {
     })
 }
 
-/// Whether the service or the home of its data has just changed, and nothing has gone wrong since.
+/// Whether the service or the primary of its data has just changed, and nothing has gone wrong
+/// since.
 fn is_starting(view: ClusterView<'_>, service: &Service) -> bool {
-    let volumes = homes::volumes_of_service(view.state, service);
+    let volumes = primaries::volumes_of_service(view.state, service);
     let arrivals = volumes.iter().filter_map(|mounted| {
         let volume = view.state.volume(&mounted.name)?;
-        Some(volume.holders.get(&volume.home_node()?)?.since.at)
+        Some(volume.holders.get(&volume.primary_node()?)?.since.at)
     });
     let changed_at = arrivals.fold(
         service.updated.at.max(service.stop.started_at),

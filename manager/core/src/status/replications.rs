@@ -6,8 +6,8 @@ use super::{ClusterView, causes, network};
 use crate::planner::replications::failover::{self, Obstacle};
 use crate::planner::replications::target::Unsuitable;
 use crate::planner::replications::{leases, moves, target};
-use crate::state::homes::{self, Tie};
 use crate::state::lookup::{node_name, service_name};
+use crate::state::primaries::{self, Tie};
 use crate::state::standbys::Standby;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use crate::state::volume_operations::{OperationKind, VolumeOperation};
@@ -43,7 +43,7 @@ const FEW_MANAGERS: ProblemId = ProblemId {
 const IS_NOT_PLAIN: &str = "it has a driver or options, or shares its folder: use a plain volume";
 const EACH_NODE_HAS_ITS_OWN: &str = "each node has its own data: run one replica";
 
-/// What protects a volume, and whether it is changing its home.
+/// What protects a volume, and whether it is changing its primary.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Protection {
     /// The policy and where it is set. It is empty if the volume has none.
@@ -264,7 +264,7 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
 
     let mut reasons = BTreeMap::new();
     for service in state.active_services().filter(|it| !it.spec.is_one_off()) {
-        for mount in homes::volumes_of_service(state, service) {
+        for mount in primaries::volumes_of_service(state, service) {
             let of_spec = mount.standby_policy(&service.spec.task);
 
             if of_spec.is_some_and(|it| it.copies > 0)
@@ -281,7 +281,7 @@ pub(super) fn problems_of_uncopyable(view: ClusterView<'_>) -> Vec<Problem> {
             let policy = of_spec.or(volume.standby).or(state.standby_default());
 
             if policy.is_some_and(|it| it.copies > 0)
-                && mount.tie.sets_home()
+                && mount.tie.sets_primary()
                 && mount.is_written_data()
                 && !volume_groups::is_copyable(state, volume)
             {
@@ -311,11 +311,16 @@ fn of_partial_group(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Proble
         group
             .volumes
             .iter()
-            .find(|it| view.state.phase_on(it, group.home) == Some(phase))
+            .find(|it| view.state.phase_on(it, group.primary) == Some(phase))
     };
-    let existing = in_phase(VolumeHolderPhase::Kept)?;
+    let existing = in_phase(VolumeHolderPhase::Present)?;
     let awaited = in_phase(VolumeHolderPhase::Expected)?;
-    let since = view.state.volume(awaited)?.holders.get(&group.home)?.since;
+    let since = view
+        .state
+        .volume(awaited)?
+        .holders
+        .get(&group.primary)?
+        .since;
 
     let summary = format!("the standby of {existing} waits until a task has created {awaited}");
     Some(data::operation(group, summary, since.at).judge(view))
@@ -373,7 +378,7 @@ fn of_standby(
     let failure = report.and_then(|it| it.failure.as_ref());
     let has_failed = failure.is_some_and(|it| {
         it.kind != FailureKind::Temporary
-            || it.attempts >= FAILED_AFTER_ATTEMPTS && !has_home_just_returned(view, standby)
+            || it.attempts >= FAILED_AFTER_ATTEMPTS && !has_primary_just_returned(view, standby)
     });
 
     let limit = policy
@@ -438,10 +443,10 @@ fn removable_snapshots(view: ClusterView<'_>, node: NodeId) -> Vec<Remedy> {
         .collect()
 }
 
-/// Whether the standby's failures may all be from the time in which its home was down.
-fn has_home_just_returned(view: ClusterView<'_>, standby: &Standby) -> bool {
-    view.state.node(standby.primary).is_some_and(|home| {
-        let returned_at = home.status.since.at;
+/// Whether the standby's failures may all be from the time in which its primary was down.
+fn has_primary_just_returned(view: ClusterView<'_>, standby: &Standby) -> bool {
+    view.state.node(standby.primary).is_some_and(|primary| {
+        let returned_at = primary.status.since.at;
         returned_at > standby.since.at && view.now.at.since(returned_at) < RETRIED_WITHIN
     })
 }
@@ -531,11 +536,11 @@ fn of_fencing(
         return None;
     }
     let obstacle = Obstacle::NoLease {
-        home: node_name(state, group.home),
+        primary: node_name(state, group.primary),
     };
     let summary = format!("{name} cannot fail over automatically yet: {obstacle}");
 
-    // The lease is ordered with the first standby, and the home needs a moment to store it.
+    // The lease is ordered with the first standby, and the primary needs a moment to store it.
     let ordered_at = group.standbys(state).map(|it| it.since.at).min();
     if let Some(at) = ordered_at.filter(|it| view.now.at.since(*it) < CONFIRMED_WITHIN) {
         return Some(data::operation(group, summary, at).judge(view));

@@ -54,7 +54,7 @@ pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<
     let name = newest.volumes.intersection(&group.volumes).next()?;
     let summary = format!(
         "{name} on {} lacks changes that snapshot {} on {} has",
-        state.holder_name(name, group.home),
+        state.holder_name(name, group.primary),
         newest.id,
         node_name(state, newest.node)
     );

@@ -3,9 +3,9 @@
 use super::{ClusterView, failover};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
-use crate::state::homes;
 use crate::state::lookup;
 use crate::state::obstacles;
+use crate::state::primaries;
 use common::Stamp;
 use common::network::{Port, PortMode};
 use common::node::{Node, NodeState, UnsupportedLimit};
@@ -43,7 +43,7 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
             .get(&task.id)
             .is_some_and(PendingReason::lacks_image),
         failure: observed.failure,
-        home: super::volumes::home_of_task(state, task),
+        primary: super::volumes::primary_of_task(state, task),
     }
 }
 
@@ -207,7 +207,7 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
 /// node.
 fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &Node) -> String {
     if let NodeState::Down(reason) = &node.status.state
-        && let Some(volume) = homes::pinning_volume(view.state, task, node.id)
+        && let Some(volume) = primaries::pinning_volume(view.state, task, node.id)
     {
         return format!(
             "waits for its node, which holds its {}: {reason}",

@@ -13,11 +13,11 @@ use common::status::volume::{
     HolderRole, HolderState, HolderView, NodePresence, SnapshotView, VolumeAction, VolumeView,
 };
 use common::volume::replication::SyncTime;
-use common::volume::{HomeReason, PathState, Volume, VolumeHolderPhase, VolumeName};
+use common::volume::{PathState, PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The list of nodes for new homes is cut here, because each costs a check for each volume.
+/// The list of nodes for new primaries is cut here, because each costs a check for each volume.
 const TARGETS_MAX: usize = 20;
 /// A node reports the end of a move or a failover first, and its new volume within this time.
 const REPORTED_WITHIN: Duration = Duration::from_secs(10);
@@ -76,7 +76,7 @@ fn of_volume(
     let snapshots = snapshots.iter().filter(|it| it.volumes.contains(name));
 
     let mut holders = Vec::from_iter(volume.holders.keys().map(|it| holder(view, volume, *it)));
-    holders.sort_by_key(|it| (!it.is_home(), it.node_name.clone()));
+    holders.sort_by_key(|it| (!it.is_primary(), it.node_name.clone()));
 
     let last_snapshot = view.state.backups().snapshots_of(name).next();
     let last_backup = last_snapshot.map(|snapshot| SyncTime {
@@ -94,8 +94,8 @@ fn of_volume(
         created: volume.created,
         holders,
         services: services.map(|it| it.spec.name.to_string()).collect(),
-        home_reason: volume
-            .home
+        primary_reason: volume
+            .primary
             .map(|it| it.reason.to_string())
             .unwrap_or_default(),
         standby_policy: protection.policy,
@@ -120,14 +120,14 @@ fn holder(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> HolderView {
     let is_missing = view.volume_state(node, &volume.name) == Some(PathState::Missing);
     let state = match holder.phase {
         VolumeHolderPhase::Leaving => HolderState::Leaving,
-        VolumeHolderPhase::Kept if is_missing && !has_just_arrived(view, volume, node) => {
+        VolumeHolderPhase::Present if is_missing && !has_just_arrived(view, volume, node) => {
             HolderState::Lost
         }
-        VolumeHolderPhase::Kept | VolumeHolderPhase::Expected => HolderState::Present,
+        VolumeHolderPhase::Present | VolumeHolderPhase::Expected => HolderState::Present,
     };
 
-    let role = if volume.home_node() == Some(node) {
-        HolderRole::Home
+    let role = if volume.primary_node() == Some(node) {
+        HolderRole::Primary
     } else {
         HolderRole::Other
     };
@@ -142,14 +142,20 @@ fn holder(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> HolderView {
     }
 }
 
-/// Whether the node has become the home so recently that its last report may be from before that.
+/// Whether the node has become the primary so recently that its last report may be from before
+/// that.
 fn has_just_arrived(view: ClusterView<'_>, volume: &Volume, node: NodeId) -> bool {
-    let Some(home) = volume.home.filter(|it| it.node == node) else {
+    let Some(primary) = volume.primary.filter(|it| it.node == node) else {
         return false;
     };
-    let has_arrived = match home.reason {
-        HomeReason::Move | HomeReason::Failover | HomeReason::Restore | HomeReason::Command => true,
-        HomeReason::FirstTask | HomeReason::ExistingData | HomeReason::RelativePath => false,
+    let has_arrived = match primary.reason {
+        PrimaryReason::Move
+        | PrimaryReason::Failover
+        | PrimaryReason::Restore
+        | PrimaryReason::Command => true,
+        PrimaryReason::FirstTask | PrimaryReason::ExistingData | PrimaryReason::RelativePath => {
+            false
+        }
     };
 
     // An instance shows that the node has reported the volume since.
@@ -180,7 +186,8 @@ fn can_add_standby(view: ClusterView<'_>, group: &VolumeGroup) -> bool {
         .is_some_and(|(policy, origin)| {
             policy.copies > 0 || matches!(origin, PolicyOrigin::Service(_))
         });
-    if is_decided || !view.state.is_up(group.home) || data::missing_volume(view, group).is_some() {
+    if is_decided || !view.state.is_up(group.primary) || data::missing_volume(view, group).is_some()
+    {
         return false;
     }
 
@@ -192,21 +199,21 @@ fn restore_nodes(view: ClusterView<'_>, group: &VolumeGroup) -> Vec<String> {
     if group.is_busy(state) {
         return Vec::new();
     }
-    if state.is_up(group.home) {
-        return vec![state.holder_name(group.name(), group.home)];
+    if state.is_up(group.primary) {
+        return vec![state.holder_name(group.name(), group.primary)];
     }
 
     view.with_draft(|draft| other_nodes(state, group, |it| check_target(draft, group, it).is_ok()))
 }
 
-/// Returns the sorted names of the active and suitable nodes beside the home.
+/// Returns the sorted names of the active and suitable nodes beside the primary.
 fn other_nodes(
     state: &State,
     group: &VolumeGroup,
     is_suitable: impl Fn(NodeId) -> bool,
 ) -> Vec<String> {
     let others = state.nodes().filter(|node| {
-        node.id != group.home
+        node.id != group.primary
             && node.status.state == NodeState::Ready
             && node.spec.availability == Availability::Active
     });

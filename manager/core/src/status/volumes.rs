@@ -4,7 +4,7 @@ use super::{ClusterView, replications};
 use crate::planner::previous_writer;
 use crate::planner::replications::leases;
 use crate::state::State;
-use crate::state::homes::{self, TaskVolume, Tie};
+use crate::state::primaries::{self, TaskVolume, Tie};
 use common::formats::units::display_bytes;
 use common::service::Service;
 use common::status::VolumeLocation;
@@ -16,7 +16,7 @@ const LOCATIONS_MAX: usize = 20;
 
 /// Returns an entry for each mount that can hold data.
 pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeLocation> {
-    let volumes = homes::volumes_of_service(view.state, service);
+    let volumes = primaries::volumes_of_service(view.state, service);
     let located = volumes.iter().filter_map(|it| location(view, service, it));
     let mut locations: Vec<VolumeLocation> = located.take(LOCATIONS_MAX).collect();
 
@@ -43,7 +43,7 @@ pub fn volume_locations(view: ClusterView<'_>, service: &Service) -> Vec<VolumeL
     for target in anonymous {
         locations.push(VolumeLocation {
             volume: format!("anonymous volume {target}"),
-            home: String::new(),
+            primary: String::new(),
             explanation: explanation.clone(),
         });
     }
@@ -72,18 +72,19 @@ pub fn changed_volume_locations(
 
 /// Returns a text such as `rasp2 (volume shop_data)`. It is empty if the task is not tied to a
 /// node, or has ended.
-pub(super) fn home_of_task(state: &State, task: &Task) -> String {
+pub(super) fn primary_of_task(state: &State, task: &Task) -> String {
     if !task.is_live() {
         return String::new();
     }
 
-    let volumes = homes::volumes_of_task(state, task);
-    let mut tied = volumes.iter().filter(|it| it.tie == Tie::Home);
-    let Some((volume, home)) = tied.find_map(|it| Some((&it.name, state.home(&it.name)?))) else {
+    let volumes = primaries::volumes_of_task(state, task);
+    let mut tied = volumes.iter().filter(|it| it.tie == Tie::Primary);
+    let Some((volume, primary)) = tied.find_map(|it| Some((&it.name, state.primary(&it.name)?)))
+    else {
         return String::new();
     };
 
-    let removed = if state.node(home).is_none() {
+    let removed = if state.node(primary).is_none() {
         ", a removed node"
     } else {
         ""
@@ -91,7 +92,7 @@ pub(super) fn home_of_task(state: &State, task: &Task) -> String {
 
     format!(
         "{}{removed} ({})",
-        state.holder_name(volume, home),
+        state.holder_name(volume, primary),
         volume.describe()
     )
 }
@@ -103,17 +104,17 @@ fn location(
 ) -> Option<VolumeLocation> {
     let state = view.state;
     let name = &volume.name;
-    let home = if volume.tie.sets_home() {
-        state.volume(name).and_then(|it| it.home)
+    let primary = if volume.tie.sets_primary() {
+        state.volume(name).and_then(|it| it.primary)
     } else {
         None
     };
 
-    let mut place = match home {
-        Some(home) => format!(
+    let mut place = match primary {
+        Some(primary) => format!(
             "on {}, {}",
-            state.describe_holder(name, home.node),
-            home.reason
+            state.describe_holder(name, primary.node),
+            primary.reason
         ),
         None => "stays on the node of its first task".to_owned(),
     };
@@ -134,7 +135,7 @@ fn location(
     }
 
     let mut explanation = match volume.tie {
-        Tie::Home => place + &remark_on_replicas(service, volume),
+        Tie::Primary => place + &remark_on_replicas(service, volume),
         Tie::EachNode | Tie::Shared if !volume.source.is_writable => return None,
         // It is listed with those of the other replicas.
         Tie::EachNode if volume.source.is_anonymous() && service.spec.has_several_replicas() => {
@@ -151,12 +152,12 @@ fn location(
         explanation += remark_on_order(service);
     }
 
-    let home = home
+    let primary = primary
         .map(|it| state.holder_name(name, it.node))
         .unwrap_or_default();
     Some(VolumeLocation {
         volume: name.describe(),
-        home,
+        primary,
         explanation,
     })
 }
@@ -181,7 +182,7 @@ fn remark_on_order(service: &Service) -> &'static str {
     }
 }
 
-/// Returns a remark on what the home means for a service with several tasks.
+/// Returns a remark on what the primary means for a service with several tasks.
 fn remark_on_replicas(service: &Service, volume: &TaskVolume<'_>) -> String {
     if !service.spec.has_several_replicas() || volume.source.is_per_slot() {
         String::new()

@@ -4,8 +4,8 @@
 //! kills only those with which Docker Compose runs the task's own service again.
 
 use super::ClusterView;
-use crate::state::homes;
 use crate::state::lookup::slot_name;
+use crate::state::primaries;
 use common::node::Node;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::{Task, TaskState};
@@ -66,7 +66,7 @@ fn problem(
         .contains(&writer.container);
     let container = writer.plain_name();
 
-    for volume in homes::volumes_of_task(state, task)
+    for volume in primaries::volumes_of_task(state, task)
         .iter()
         .filter(|it| it.is_written_data())
     {

@@ -71,9 +71,9 @@ fn a_failover_that_is_due_needs_the_remaining_nodes() {
          down a
          forecast",
         expect![[r#"
-            b: db stays down: volume data cannot fail over, because its home is down already, and the failover needs this node
+            b: db stays down: volume data cannot fail over, because its primary is down already, and the failover needs this node
             b: nothing can be deployed or moved until it is back
-            c: db stays down: volume data cannot fail over, because its home is down already, and the failover needs this node
+            c: db stays down: volume data cannot fail over, because its primary is down already, and the failover needs this node
             c: nothing can be deployed or moved until it is back
         "#]],
     );

@@ -66,7 +66,7 @@ fn only_its_node_can_say_that_a_standby_is_incomplete() {
 }
 
 #[test]
-fn a_volume_is_not_lost_before_its_new_home_could_report_it() {
+fn a_volume_is_not_lost_before_its_new_primary_could_report_it() {
     let moved = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\nb synced\nplan
         b installed\nvolumes b\nplan";
 
@@ -75,9 +75,9 @@ fn a_volume_is_not_lost_before_its_new_home_could_report_it() {
         let world = world::after(&scenario);
 
         let volumes = volume_views(world.view(), &[]).expect("it names no volume");
-        let home = volumes[0].home().expect("it has a home");
-        assert_eq!(home.node_name, "b");
-        assert_eq!(home.state, expected, "after {time}");
+        let primary = volumes[0].primary().expect("it has a primary");
+        assert_eq!(primary.node_name, "b");
+        assert_eq!(primary.state, expected, "after {time}");
     }
 }
 
@@ -175,14 +175,18 @@ fn a_standby_goes_on_until_that_of_a_grown_group_has_taken_over() {
 
 #[test]
 fn an_automatic_failover_needs_three_managers_and_a_confirmed_lease() {
-    let home_dies = "down a\nplan\nadvance 3m";
-    let after =
-        |commands| replications_after("", &format!("{WITH_FEW_MANAGERS}\n{commands}\n{home_dies}"));
+    let primary_dies = "down a\nplan\nadvance 3m";
+    let after = |commands| {
+        replications_after(
+            "",
+            &format!("{WITH_FEW_MANAGERS}\n{commands}\n{primary_dies}"),
+        )
+    };
 
     assert_eq!(after("a confirms\nplan"), "data on b: Standby");
     assert_eq!(after(THREE_MANAGERS), "data on b: Standby");
     assert_eq!(
-        with_automatic_failover(home_dies),
+        with_automatic_failover(primary_dies),
         "data on b: Failover(Policy) Installing"
     );
 }
@@ -195,7 +199,7 @@ fn the_confirmation_of_an_earlier_lease_does_not_count() {
 }
 
 #[test]
-fn the_lease_of_a_removed_home_is_still_waited_for() {
+fn the_lease_of_a_removed_primary_is_still_waited_for() {
     let after =
         |time| with_automatic_failover(&format!("down a\nremove-node a\nplan\nadvance {time}"));
     assert_eq!(after("1m"), "data on b: Standby");
@@ -256,7 +260,7 @@ fn a_failover_states_a_loss_unless_its_last_sync_succeeds() {
 
         let commands = automatic(&format!("{failed}\n{last_sync}\nplan\nb installed\nplan"));
         let copies = output_after("", &format!("{commands}\ncopies"));
-        assert!(copies.contains("home on b"), "{commands}: {copies}");
+        assert!(copies.contains("primary on b"), "{commands}: {copies}");
 
         let losses = output_after("", &format!("{commands}\nlosses"));
         assert_eq!(!losses.is_empty(), loses_writes, "{commands}: {losses}");
@@ -368,7 +372,7 @@ fn a_shutdown_whose_last_sync_fails_waits_like_any_other_failure() {
 }
 
 #[test]
-fn a_standby_takes_over_although_it_was_shut_down_together_with_its_home() {
+fn a_standby_takes_over_although_it_was_shut_down_together_with_its_primary() {
     let commands = "a shuts-down\nplan\ndb.1 shutdown\nplan\ndown b\nplan
         advance 1s\ndown a\nplan\nup b\nb cut-off\nplan\nadvance 3m";
     assert!(

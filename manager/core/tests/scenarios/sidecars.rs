@@ -112,7 +112,7 @@ fn the_owner_goes_where_its_sidecars_can_run() {
             probe.1 new
             probe.1 waits: no suitable node: 2 not matching node.labels.zone==west, 1 without a running task of tunnel, whose network it uses
             torrents.1 new
-            torrents.1 waits: no suitable node: 2 not the home of bind mount /srv/downloads (it is on b), 1 without a running task of vpn, whose network it uses
+            torrents.1 waits: no suitable node: 2 not the primary of bind mount /srv/downloads (it is on b), 1 without a running task of vpn, whose network it uses
             tunnel.1 on c new
             vpn.1 new
             vpn.1 on b placed
@@ -171,10 +171,10 @@ fn data_that_a_sidecar_shares_is_put_where_its_owner_can_run() {
         expect![[r#"
             library.1 on b new
             torrents.1 new
-            torrents.1 waits: no suitable node: 1 not the home of volume media (it is on b), 1 without a running task of vpn, whose network it uses
+            torrents.1 waits: no suitable node: 1 not the primary of volume media (it is on b), 1 without a running task of vpn, whose network it uses
             vpn.1 on b new
             --
-            torrents.1 waits: no suitable node: 1 not the home of volume media (it is on b), 1 without a running task of vpn, whose network it uses
+            torrents.1 waits: no suitable node: 1 not the primary of volume media (it is on b), 1 without a running task of vpn, whose network it uses
             --
             torrents.1 on b placed
             --

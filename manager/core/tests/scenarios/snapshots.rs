@@ -84,7 +84,7 @@ fn a_former_primary_moves_its_files_into_a_snapshot() {
     );
     assert_eq!(
         output_after("", &format!("{MOVED}\nwork\ncopies")),
-        "data: home on b"
+        "data: primary on b"
     );
 }
 

@@ -26,9 +26,9 @@ fn a_single_task_stays_with_its_data() {
             --
             db.1 new
             db.1 on a shutdown
-            db.1 waits: no suitable node: 1 draining, 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 draining, 1 not the primary of volume data (it is on a)
             --
-            db.1 waits: no suitable node: 1 draining, 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 draining, 1 not the primary of volume data (it is on a)
             --
             db.1 on a placed
             --
@@ -255,7 +255,7 @@ fn a_missing_volume_is_not_replaced_by_an_empty_one() {
             --
             --
             db.1 new
-            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? `skep why` shows how else to go on), 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 missing volume data (is its disk mounted? `skep why` shows how else to go on), 1 not the primary of volume data (it is on a)
             --
             db.1 on a placed
         "#]],
@@ -318,7 +318,7 @@ fn a_removed_volume_stays_listed_until_its_node_has_deleted_it() {
 }
 
 #[test]
-fn a_removed_node_stays_the_home() {
+fn a_removed_node_stays_the_primary() {
     check(
         "node a
          node b
@@ -336,7 +336,7 @@ fn a_removed_node_stays_the_home() {
             db.1 new
             db.1 orphaned
             db.1 shutdown
-            db.1 waits: no suitable node: 1 not the home of volume data (it is on a removed node, a)
+            db.1 waits: no suitable node: 1 not the primary of volume data (it is on a removed node, a)
         "#]],
     );
 }
@@ -438,7 +438,7 @@ fn a_volume_is_free_only_when_the_removed_service_has_stopped() {
             --
             --
             new.1 new
-            new.1 waits: no suitable node: 1 not the home of volume data (it is on a), 1 where a previous task still writes to its data
+            new.1 waits: no suitable node: 1 not the primary of volume data (it is on a), 1 where a previous task still writes to its data
             old.1 on a remove
             --
             new.1 on a placed
@@ -496,7 +496,7 @@ fn a_reported_volume_binds_a_task_before_it_runs() {
             --
             db.1 new
             db.1 on a shutdown
-            db.1 waits: no suitable node: 1 down, 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 down, 1 not the primary of volume data (it is on a)
             next plan in 86399998 ms
         "#]],
     );

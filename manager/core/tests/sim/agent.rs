@@ -25,7 +25,7 @@ use agent_core::worker::{Action, AgentStart, Input as WorkerInput, Worker};
 use common::node::overload::Overload;
 use common::task::assignment::{AssignedTasks, AssignmentSet};
 use common::volume::NamedVolumes;
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::ReplicationOrder;
 use common::{NodeId, TaskId, Timestamp};
 use manager_core::leader::{AgentCommand, Digests, Disconnect, Heartbeat, Input, SessionId};
@@ -104,7 +104,7 @@ pub(crate) struct Agent {
     pub(crate) replications: Vec<ReplicationOrder>,
     /// The named volumes that it protects from prunes, once the leader has said which those are.
     pub(crate) volumes_in_use: Option<BTreeSet<String>>,
-    pub(crate) home: HomeReport,
+    pub(crate) primary: PrimaryReport,
     pub(crate) has_handed_over: bool,
     is_leaving: bool,
     /// Nodes that do not respond to this one.
@@ -116,7 +116,7 @@ struct Session {
     id: SessionId,
     /// When the leader last replied to a heartbeat.
     replied: u64,
-    sent_home: HomeReport,
+    sent_primary: PrimaryReport,
     /// Reports without an acknowledgement, by message number.
     unacknowledged: BTreeMap<u64, Vec<TaskReport>>,
 }
@@ -143,7 +143,7 @@ impl Agent {
             inspected_paths: BTreeSet::new(),
             replications: Vec::new(),
             volumes_in_use: None,
-            home: HomeReport::default(),
+            primary: PrimaryReport::default(),
             has_handed_over: false,
             is_leaving: false,
             unresponsive_since: BTreeMap::new(),
@@ -406,7 +406,7 @@ fn connect(world: &mut World, node: NodeId) {
     agent.session = Some(Session {
         id,
         replied,
-        sent_home: HomeReport::default(),
+        sent_primary: PrimaryReport::default(),
         unacknowledged,
     });
     agent.offline.leader_answered();
@@ -574,7 +574,7 @@ fn granted(world: &mut World, node: NodeId, sent: u64) {
     update_lease(world, node);
 
     let machine = world.machine_mut(node);
-    machine.agent.home.lease_version = machine.watchdog.leases.applied_version();
+    machine.agent.primary.lease_version = machine.watchdog.leases.applied_version();
 }
 
 /// The node is no longer a member. The agent removes all containers.
@@ -592,24 +592,24 @@ fn leave(world: &mut World, node: NodeId) {
     offline::assign(world, node, AssignmentSet::Complete(Vec::new()));
 }
 
-fn report_home(world: &mut World, node: NodeId) {
+fn report_primary(world: &mut World, node: NodeId) {
     let agent = &mut world.machine_mut(node).agent;
     let Some(session) = agent
         .session
         .as_mut()
-        .filter(|it| it.sent_home != agent.home)
+        .filter(|it| it.sent_primary != agent.primary)
     else {
         return;
     };
-    session.sent_home.clone_from(&agent.home);
+    session.sent_primary.clone_from(&agent.primary);
 
     let session = session.id;
-    let report = agent.home.clone();
-    world.send_to_leader(node, session, Input::Home { session, report });
+    let report = agent.primary.clone();
+    world.send_to_leader(node, session, Input::Primary { session, report });
 }
 
 fn report(world: &mut World, node: NodeId) {
-    report_home(world, node);
+    report_primary(world, node);
 
     let agent = &mut world.machine_mut(node).agent;
     let Some(session) = &mut agent.session else {

@@ -17,7 +17,7 @@ use common::{IdGen, Name, NodeId};
 use manager_core::requests::replications;
 use manager_core::requests::stacks;
 use manager_core::state::change::Change;
-use manager_core::state::{State, homes};
+use manager_core::state::{State, primaries};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ fn later_deployments_keep_the_anonymous_volume() {
     case.recover();
     assert_eq!(case.volumes_of(Slot::Replica(1)), [ANONYMOUS]);
     assert_eq!(
-        case.state().home(&VolumeName::new(ANONYMOUS)),
+        case.state().primary(&VolumeName::new(ANONYMOUS)),
         Some(case.node)
     );
 
@@ -248,7 +248,7 @@ impl Case {
 
     fn volumes_of(&self, slot: Slot) -> Vec<String> {
         let service = stacks::services(self.state(), &shop())[0];
-        let volumes = homes::volumes(self.state(), service, &service.spec.task, slot);
+        let volumes = primaries::volumes(self.state(), service, &service.spec.task, slot);
         volumes.iter().map(|it| it.name.to_string()).collect()
     }
 

@@ -83,7 +83,7 @@ impl Case {
 
     fn run(mut self) {
         let node = self.node_of_database();
-        let has_home = self.kind != Kind::Shared;
+        let has_primary = self.kind != Kind::Shared;
         match self.event {
             Event::ShortPause => self.pause(node, 1_300),
             Event::LongPause => self.pause(node, 15_000),
@@ -99,7 +99,7 @@ impl Case {
             }
             Event::Drain => {
                 let risks = self.set_availability(node, Availability::Drain);
-                self.expect_confirmation(&risks, has_home);
+                self.expect_confirmation(&risks, has_primary);
                 // The task of a short drain has not stopped yet.
                 self.wait([100, 30_000][self.seed as usize % 2]);
                 self.set_availability(node, Availability::Active);
@@ -107,7 +107,7 @@ impl Case {
             Event::NodeRemoval => {
                 let removal = requests::remove_node(self.state(), &node.to_string(), true);
                 let risks = risks::of_changes(self.state(), &removal.expect("it is a worker"));
-                self.expect_confirmation(&risks, has_home);
+                self.expect_confirmation(&risks, has_primary);
                 users::remove_node(&mut self.world, node);
                 self.wait(SETTLE_MS);
                 databases::join_again(&mut self.world, node);
@@ -137,7 +137,7 @@ impl Case {
             self.name()
         );
         assert!(
-            !is_pause || !has_home || restarts == 0,
+            !is_pause || !has_primary || restarts == 0,
             "{}: a pause has replaced it",
             self.name()
         );

@@ -121,7 +121,7 @@ impl LeaderProcess {
             | Input::Paths { .. }
             | Input::Replications { .. }
             | Input::OtherWriters { .. }
-            | Input::Home { .. }
+            | Input::Primary { .. }
             | Input::Loads { .. }
             | Input::Traffic { .. }
             | Input::Described { .. }

@@ -408,12 +408,12 @@ pub(crate) fn use_newer_feature(world: &mut World) {
     }
 }
 
-fn has_home_volume(world: &World, node: NodeId) -> bool {
+fn has_primary_volume(world: &World, node: NodeId) -> bool {
     world
         .log
         .state()
         .volumes()
-        .any(|it| it.home_node() == Some(node))
+        .any(|it| it.primary_node() == Some(node))
 }
 
 /// The last requests: all services get a spec that works. Some nodes stay drained.
@@ -425,7 +425,7 @@ pub(crate) fn end(world: &mut World) {
             Availability::Active => true,
             Availability::Pause => false,
             // Tasks would wait forever for a volume on a drained node.
-            Availability::Drain => !has_home_volume(world, node.id) && world.one_in(3),
+            Availability::Drain => !has_primary_volume(world, node.id) && world.one_in(3),
         };
         if !is_kept {
             let spec = NodeSpec {

@@ -9,8 +9,8 @@ use common::status::volume::{
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-pub fn home(volume: &VolumeView) -> String {
-    holders(volume, HolderView::is_home)
+pub fn primary(volume: &VolumeView) -> String {
+    holders(volume, HolderView::is_primary)
 }
 
 /// Leaves out the standbys.
@@ -74,7 +74,7 @@ fn copy(copy: &CopyView) -> String {
     let age = age.map(|it| format!("{} old", display_age(it).to_lowercase()));
 
     let remark = match (copy.state, age) {
-        (CopyState::Moving | CopyState::FailingOver, _) => "becoming the home".to_owned(),
+        (CopyState::Moving | CopyState::FailingOver, _) => "becoming the primary".to_owned(),
         (CopyState::Restoring, _) => "restoring".to_owned(),
         _ if copy.node_down => "down".to_owned(),
         (CopyState::Standby, Some(age)) => age,

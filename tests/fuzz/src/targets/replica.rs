@@ -1,4 +1,4 @@
-//! The copier's format: what the home of a volume sends to a standby.
+//! The copier's format: what the primary of a volume sends to a standby.
 
 use crate::Verdict;
 use copier::{Markers, Options, Replica, Sender, Volume};

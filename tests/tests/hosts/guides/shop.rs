@@ -35,11 +35,11 @@ pub(super) fn load_stand_in(lab: &Lab, reference: &str, script: &str) {
 }
 
 /// Deploys `shop.yml` with its data on this host, and writes the order.
-pub(super) fn deploy(lab: &Lab, home: &str) {
+pub(super) fn deploy(lab: &Lab, primary: &str) {
     load_stand_in(lab, "postgres:17", "");
     lab.host(1).write_file("/root/shop.yml", COMPOSE.as_bytes());
 
-    skep(lab, &format!("volume create --node {home} shop_data")).ok();
+    skep(lab, &format!("volume create --node {primary} shop_data")).ok();
     skep(lab, "stack deploy -q -c /root/shop.yml shop").ok();
     in_database(lab, &format!("echo {ORDER} >/data/orders")).ok();
 }

@@ -45,7 +45,7 @@ volumes:
 /// There is only one manager, because emulated machines are too slow for elections.
 pub(super) fn reboot_and_power_off(lab: &Lab<'_>) {
     let manager = manager(lab);
-    let home = worker(lab);
+    let primary = worker(lab);
     form_cluster(lab);
     manager.write_file("app/compose.yml", COMPOSE);
     manager
@@ -53,7 +53,7 @@ pub(super) fn reboot_and_power_off(lab: &Lab<'_>) {
         .ok();
     wait_until_healthy(manager);
 
-    for machine in [home, manager] {
+    for machine in [primary, manager] {
         let boot_id = machine.boot_id().ok();
         machine.shell("systemctl reboot");
         machine.wait_rebooted(&boot_id);
@@ -61,8 +61,10 @@ pub(super) fn reboot_and_power_off(lab: &Lab<'_>) {
     }
     check_rows(lab, "after the reboots");
 
-    home.shell("systemctl poweroff");
-    wait_for("the home is off", || !qemu::is_running(&home.qemu.folder));
+    primary.shell("systemctl poweroff");
+    wait_for("the primary is off", || {
+        !qemu::is_running(&primary.qemu.folder)
+    });
     manager.shell("skep recover --yes").ok();
 
     lab.power_on();

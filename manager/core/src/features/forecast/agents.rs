@@ -6,7 +6,7 @@
 use super::trial::Trial;
 use crate::planner::memory;
 use crate::state::change::Change;
-use crate::state::homes::{self, Tie};
+use crate::state::primaries::{self, Tie};
 use crate::state::replications;
 use common::NodeId;
 use common::container::{ContainerNetwork, ContainerSpec, ImageShare};
@@ -15,7 +15,7 @@ use common::node::Node;
 use common::service::TaskSpec;
 use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::volume::NamedVolume;
-use common::volume::home_report::HomeReport;
+use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::{ReplicationOrder, ReplicationReport, ReplicationWork, SyncTime};
 use common::volume::snapshot::SnapshotContent;
 use common::volume::{PathState, VolumeKind, VolumeName};
@@ -138,7 +138,7 @@ impl Trial<'_> {
     fn start(&mut self, task: &Task, node: &Node, mut caveats: Vec<Caveat>) {
         let view = self.cluster.view();
         let mut volumes = Vec::new();
-        for volume in homes::volumes_of_task(view.state, task) {
+        for volume in primaries::volumes_of_task(view.state, task) {
             let is_of_each_node = volume.tie == Tie::EachNode;
             let must_exist = !volume.source.is_writable || volume.name.kind() == VolumeKind::Device;
             // Without its share, the task would get an empty folder.
@@ -232,18 +232,18 @@ impl Trial<'_> {
             return false;
         }
 
-        let report = HomeReport {
+        let report = PrimaryReport {
             lease_version: leases.version,
-            ..HomeReport::default()
+            ..PrimaryReport::default()
         };
         cluster
             .reported
-            .set_home(&cluster.state, node, report, cluster.now.at);
+            .set_primary(&cluster.state, node, report, cluster.now.at);
         self.planner.on_replications_reported();
         true
     }
 
-    /// Without a real report, a path exists on its home and nowhere else.
+    /// Without a real report, a path exists on its primary and nowhere else.
     fn report_paths(&mut self, node: NodeId) -> bool {
         let cluster = &mut self.cluster;
         let mut paths = BTreeMap::new();
@@ -258,7 +258,7 @@ impl Trial<'_> {
 
             let found = known.unwrap_or_else(|| {
                 let mut volumes = cluster.state.volumes();
-                if volumes.any(|it| it.home_node() == Some(node) && it.name.source() == path) {
+                if volumes.any(|it| it.primary_node() == Some(node) && it.name.source() == path) {
                     PathState::Content
                 } else {
                     PathState::Missing

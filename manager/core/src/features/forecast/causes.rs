@@ -23,7 +23,7 @@ pub(super) fn after_trial<'v>(
     mut pinning: impl Iterator<Item = &'v VolumeName>,
 ) -> Problem {
     let state = &trial.cluster.state;
-    if let Some(volume) = pinning.find(|it| state.home(it) == Some(node)) {
+    if let Some(volume) = pinning.find(|it| state.primary(it) == Some(node)) {
         let problem = trial.cluster.view().with_draft(|it| of_volume(it, volume));
         return with_remedies(trial.before, service, problem);
     }
@@ -101,7 +101,7 @@ pub(super) fn prevented_failover(
     service: &Service,
     volume: &VolumeName,
 ) -> Problem {
-    let obstacle = "its home is down already, and the failover needs this node";
+    let obstacle = "its primary is down already, and the failover needs this node";
     with_remedies(cluster, service, no_failover(volume, obstacle))
 }
 

@@ -8,7 +8,7 @@ use super::trial::Trial;
 use super::{ClusterCopy, causes, remedies};
 use crate::planner::eviction;
 use crate::state::change::Change;
-use crate::state::{State, homes, volume_groups};
+use crate::state::{State, primaries, volume_groups};
 use common::forecast::{Affected, Caveat, Effect, NodeForecast, Outcome, QuorumOutcome};
 use common::node::{DownReason, Node, NodeState};
 use common::service::Service;
@@ -35,7 +35,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(360);
 struct Interrupted<'a> {
     service: &'a Service,
     lost: Vec<&'a Task>,
-    /// The slots whose data has its home on the node. No other replica can do their work.
+    /// The slots whose data has its primary on the node. No other replica can do their work.
     pinned: BTreeMap<Slot, VolumeName>,
     /// Other tasks do the work of the lost ones.
     continues: bool,
@@ -109,7 +109,7 @@ fn prevented_failovers(
         let standbys = group.standbys(state);
         let targets = Vec::from_iter(standbys.map(|it| it.node).filter(|it| state.is_up(*it)));
 
-        let can_fail_over = !state.is_up(group.home) && !targets.is_empty();
+        let can_fail_over = !state.is_up(group.primary) && !targets.is_empty();
         let needs_node = quorum != QuorumOutcome::Kept || targets == [node];
         if !can_fail_over || !needs_node {
             continue;
@@ -142,7 +142,7 @@ fn interrupted_services<'a>(
     if quorum != QuorumOutcome::Kept {
         let tasks = state
             .services()
-            .filter(|it| it.spec.task.at_most_one || homes::has_sources(it, &it.spec.task))
+            .filter(|it| it.spec.task.at_most_one || primaries::has_sources(it, &it.spec.task))
             .flat_map(|it| state.tasks_of(it.id));
         at_risk.extend(tasks.filter(|it| it.placement.node() != Some(node)));
     }
@@ -162,7 +162,7 @@ fn interrupted_services<'a>(
         };
         let pinned: BTreeMap<Slot, VolumeName> = lost
             .iter()
-            .filter_map(|it| Some((it.slot, homes::pinning_volume(state, it, node)?)))
+            .filter_map(|it| Some((it.slot, primaries::pinning_volume(state, it, node)?)))
             .collect();
         let has_others = state
             .tasks_of(id)
@@ -300,18 +300,18 @@ fn fastest_start(state: &State, service: &Service) -> Duration {
     times.min().unwrap_or_default().min(START_MAX)
 }
 
-/// Returns for how long the standby that has become the volume's home may lack changes.
+/// Returns for how long the standby that has become the volume's primary may lack changes.
 fn lost_time(trial: &Trial<'_>, volume: &VolumeName) -> Option<Duration> {
     let before = trial.before;
-    let home = trial.cluster.state.home(volume)?;
-    if before.state.home(volume) == Some(home) {
+    let primary = trial.cluster.state.primary(volume)?;
+    if before.state.primary(volume) == Some(primary) {
         return None;
     }
 
     let standby = before
         .state
         .standbys_of(volume)
-        .find(|it| it.node == home)?;
+        .find(|it| it.node == primary)?;
 
     let age = before.reported.synced(standby.id)?.age_at(before.now.at);
     let interval = standby.policy.every;

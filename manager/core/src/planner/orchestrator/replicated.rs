@@ -4,7 +4,7 @@ use super::slot::SlotView;
 use crate::planner::draft::Draft;
 use crate::planner::reconcile_outcome::ReconcileOutcome;
 use crate::planner::rolling_update;
-use crate::state::homes;
+use crate::state::primaries;
 use common::NodeId;
 use common::service::Service;
 use common::task::{DesiredState, Slot, TaskState};
@@ -52,10 +52,15 @@ pub(super) fn orchestrate(
 /// Whether data belongs to the number of a slot: to the first one, or to each one. Then the slots
 /// are always those from 1 to the number of replicas, whether their tasks run or not.
 fn has_numbered_data(draft: &Draft<'_>, service: &Service) -> bool {
-    let volumes = homes::volumes(draft.state, service, &service.spec.task, homes::FIRST_SLOT);
+    let volumes = primaries::volumes(
+        draft.state,
+        service,
+        &service.spec.task,
+        primaries::FIRST_SLOT,
+    );
     volumes
         .iter()
-        .any(|it| it.tie.sets_home() && it.source.is_writable)
+        .any(|it| it.tie.sets_primary() && it.source.is_writable)
 }
 
 /// Selects slots to remove. Slots without a reachable running task go first, then slots on the node

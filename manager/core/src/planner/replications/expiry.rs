@@ -86,7 +86,7 @@ fn is_outdated(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_
 }
 
 fn has_working_primary(draft: &Draft<'_>, volume: &VolumeName) -> bool {
-    draft.state.home(volume).is_some_and(|primary| {
+    draft.state.primary(volume).is_some_and(|primary| {
         is_up(draft, primary) && draft.reported.volume_failure(primary, volume).is_none()
     })
 }

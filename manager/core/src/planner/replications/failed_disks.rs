@@ -1,14 +1,14 @@
-//! A home has also failed if it is up, but its tasks cannot use their data. A worn card usually
+//! A primary has also failed if it is up, but its tasks cannot use their data. A worn card usually
 //! ends like that: it turns read-only, and the board goes on answering.
 
 use super::is_up;
 use crate::planner::draft::Draft;
-use crate::state::homes;
+use crate::state::primaries;
 use crate::state::volume_groups::VolumeGroup;
 use common::ServiceId;
 use common::task::{DesiredState, TaskState};
 use common::volume::VolumeName;
-use common::volume::home_report::DiskFailure;
+use common::volume::primary_report::DiskFailure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FailedDisk<'a> {
@@ -18,9 +18,9 @@ pub(crate) enum FailedDisk<'a> {
     OfSystem(DiskFailure),
 }
 
-/// Returns `None` if the home works, or if it is down.
+/// Returns `None` if the primary works, or if it is down.
 pub(crate) fn of_group<'a>(draft: &Draft<'_>, group: &'a VolumeGroup) -> Option<FailedDisk<'a>> {
-    if !is_up(draft, group.home) {
+    if !is_up(draft, group.primary) {
         return None;
     }
 
@@ -29,9 +29,9 @@ pub(crate) fn of_group<'a>(draft: &Draft<'_>, group: &'a VolumeGroup) -> Option<
         let is_written = group
             .written
             .iter()
-            .any(|it| it == volume || homes::contains_path(volume, it));
+            .any(|it| it == volume || primaries::contains_path(volume, it));
 
-        if let Some(failure) = draft.reported.volume_failure(group.home, volume)
+        if let Some(failure) = draft.reported.volume_failure(group.primary, volume)
             && (is_written || failure != DiskFailure::ReadOnly)
         {
             return Some(FailedDisk::OfVolume(volume, failure));
@@ -39,7 +39,7 @@ pub(crate) fn of_group<'a>(draft: &Draft<'_>, group: &'a VolumeGroup) -> Option<
     }
 
     // A task with its data on another disk works until it has to start again.
-    let failure = draft.reported.system_disk_failure(group.home)?;
+    let failure = draft.reported.system_disk_failure(group.primary)?;
     let is_affected = group
         .services
         .iter()

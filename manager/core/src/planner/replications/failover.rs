@@ -45,8 +45,8 @@ const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 pub(crate) enum Obstacle {
     #[error("the cluster has fewer than three managers")]
     FewManagers,
-    #[error("{home} has not confirmed that it stops its tasks when it is cut off")]
-    NoLease { home: String },
+    #[error("{primary} has not confirmed that it stops its tasks when it is cut off")]
+    NoLease { primary: String },
     #[error("the migration {service} may still run")]
     Migration { service: Name },
     #[error("no standby is complete and on a node that is up")]
@@ -107,32 +107,32 @@ pub(crate) fn start(draft: &Draft<'_>, standby: &Standby, initiator: Initiator) 
     })
 }
 
-/// Returns since when the home is down or removed, and `None` if it is up.
+/// Returns since when the primary is down or removed, and `None` if it is up.
 pub(crate) fn down_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
-    match draft.node(group.home) {
+    match draft.node(group.primary) {
         Some(node) => node.status.state.is_down().then_some(node.status.since.at),
         None => {
             let volume = draft.state.volume(group.name())?;
-            Some(draft.state.former_member(volume, group.home)?.left_at)
+            Some(draft.state.former_member(volume, group.primary)?.left_at)
         }
     }
 }
 
-/// Returns since when the home is down, or its disk has failed.
+/// Returns since when the primary is down, or its disk has failed.
 pub(crate) fn failed_since(draft: &Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
     match failed_disks::of_group(draft, group) {
-        Some(_) => draft.reported.disks_failed_at(group.home),
+        Some(_) => draft.reported.disks_failed_at(group.primary),
         None => down_since(draft, group),
     }
 }
 
-/// Whether the home reports that it lacks a volume which it has had, such as with a new card.
-pub(crate) fn is_missing_at_home(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
-    let is_missing = |it| draft.volume_state(group.home, it) == Some(PathState::Missing);
+/// Whether the primary reports that it lacks a volume which it has had, such as with a new card.
+pub(crate) fn is_missing_on_primary(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
+    let is_missing = |it| draft.volume_state(group.primary, it) == Some(PathState::Missing);
     group.exists(draft.state) && group.volumes.iter().any(is_missing)
 }
 
-/// Returns when an automatic failover starts and to which standby, unless the home recovers.
+/// Returns when an automatic failover starts and to which standby, unless the primary recovers.
 pub(crate) fn plan_automatic<'a>(
     draft: &Draft<'a>,
     group: &VolumeGroup,
@@ -149,27 +149,27 @@ pub(crate) fn plan_automatic<'a>(
     let standby = choose_standby(draft, group, policy)?;
     check_no_migration(state, group)?;
 
-    // A home that is up needs no lease, because it reports when its tasks have stopped.
+    // A primary that is up needs no lease, because it reports when its tasks have stopped.
     let earliest = failed_since + policy.failover_after;
-    if is_up(draft, group.home) {
+    if is_up(draft, group.primary) {
         return Ok((earliest, standby));
     }
 
     let Some(lease) = lease else {
-        let home = state.holder_name(group.name(), group.home);
-        return Err(Obstacle::NoLease { home });
+        let primary = state.holder_name(group.name(), group.primary);
+        return Err(Obstacle::NoLease { primary });
     };
 
-    // After an election, the home may not have found the new leader yet.
+    // After an election, the primary may not have found the new leader yet.
     let due_at = earliest
         .max(draft.reported.leader_since + RECONNECT_WAIT)
-        .max(draft.reported.leases_expire_at(group.home, lease));
+        .max(draft.reported.leases_expire_at(group.primary, lease));
     Ok((due_at, standby))
 }
 
 /// A migration has no lease, and the standby may have half of it.
 pub(super) fn check_no_migration(state: &State, group: &VolumeGroup) -> Result<(), Obstacle> {
-    let tasks = volume_groups::tasks_using(state, group.home, &group.volumes);
+    let tasks = volume_groups::tasks_using(state, group.primary, &group.volumes);
     let mut services = tasks.filter_map(|it| state.service(it.service));
 
     match services.find(|it| it.spec.is_update_hook()) {
@@ -209,14 +209,14 @@ pub(crate) fn choose_standby<'a>(
     Err(obstacle.unwrap_or(Obstacle::NoStandby))
 }
 
-/// Starts an automatic failover of a group whose home has failed. Returns when to check again.
+/// Starts an automatic failover of a group whose primary has failed. Returns when to check again.
 pub(super) fn start_if_due(
     draft: &mut Draft<'_>,
     group: &VolumeGroup,
     failed_since: Timestamp,
 ) -> Option<Timestamp> {
     let (policy, _) = group.standby_policy(draft.state)?;
-    // Data that no service needs can wait for its home.
+    // Data that no service needs can wait for its primary.
     if !policy.is_automatic() || group.services.is_empty() {
         return None;
     }
@@ -313,7 +313,7 @@ fn while_stopping(
     initiator: Initiator,
 ) -> Option<Decision> {
     if initiator == Initiator::Rejoin {
-        return check_rejoined_home(draft, operation)
+        return check_rejoined_primary(draft, operation)
             .or_else(|| wait_for_writers(draft, operation));
     }
 
@@ -375,28 +375,28 @@ fn while_installing(
     }
 }
 
-/// Returns `None` once the home has reported that it has none of the data.
-fn check_rejoined_home(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
-    let home = node_name(draft.state, operation.source);
-    let state_at_home = |it| draft.volume_state(operation.source, it);
-    let found: Option<Vec<PathState>> = operation.volumes.iter().map(state_at_home).collect();
+/// Returns `None` once the primary has reported that it has none of the data.
+fn check_rejoined_primary(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
+    let primary = node_name(draft.state, operation.source);
+    let state_on_primary = |it| draft.volume_state(operation.source, it);
+    let found: Option<Vec<PathState>> = operation.volumes.iter().map(state_on_primary).collect();
 
     if is_up(draft, operation.source)
         && let Some(found) = found
     {
         return found
             .contains(&PathState::Content)
-            .then(|| Decision::Abort(format!("{home} still has data")));
+            .then(|| Decision::Abort(format!("{primary} still has data")));
     }
 
     let until = operation.since.at + REJOIN_LIMIT;
     if until <= draft.now.at {
         return Some(Decision::Abort(format!(
-            "{home} has not reported its volumes"
+            "{primary} has not reported its volumes"
         )));
     }
     Some(Decision::Wait {
-        reason: format!("waiting until {home} reports whether it has the data"),
+        reason: format!("waiting until {primary} reports whether it has the data"),
         until: Some(until),
     })
 }
@@ -405,7 +405,7 @@ fn check_rejoined_home(draft: &Draft<'_>, operation: &VolumeOperation) -> Option
 pub(super) fn wait_for_writers(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
     let state = draft.state;
     let volumes = &operation.volumes;
-    let primaries = BTreeSet::from_iter(volumes.iter().filter_map(|it| state.home(it)));
+    let primaries = BTreeSet::from_iter(volumes.iter().filter_map(|it| state.primary(it)));
 
     for primary in primaries {
         let name = node_name(state, primary);
@@ -423,7 +423,7 @@ pub(super) fn wait_for_writers(draft: &Draft<'_>, operation: &VolumeOperation) -
                 // A primary with a failed disk may go down after its failover has begun.
                 let Some(until) = lease_end(draft, task, primary) else {
                     return Some(Decision::Abort(
-                        Obstacle::NoLease { home: name }.to_string(),
+                        Obstacle::NoLease { primary: name }.to_string(),
                     ));
                 };
                 Some(until)

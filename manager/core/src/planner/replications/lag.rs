@@ -1,8 +1,8 @@
 //! Records which standbys are too far behind for an automatic failover.
 //!
-//! The age of a standby says little once its home is down. After a blackout of an hour, it is an
+//! The age of a standby says little once its primary is down. After a blackout of an hour, it is an
 //! hour old, although it lacks only seconds. And a sync without changes leaves no trace on its
-//! disk. So the leader judges it while the home can write, and trusts that record afterwards.
+//! disk. So the leader judges it while the primary can write, and trusts that record afterwards.
 
 use crate::planner::draft::Draft;
 use crate::state::standbys::{Standby, StandbyChange};
@@ -11,10 +11,10 @@ use common::Timestamp;
 use common::task::TaskState;
 use std::time::Duration;
 
-/// A home that has connected to a new leader causes no plan of this stage by itself.
+/// A primary that has connected to a new leader causes no plan of this stage by itself.
 const RECHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// Call this while the home is up. Returns when to check again.
+/// Call this while the primary is up. Returns when to check again.
 pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Timestamp> {
     let state = draft.state;
     let (policy, _) = group.standby_policy(state)?;
@@ -27,7 +27,7 @@ pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Times
         let is_behind = if !time_left.is_zero() {
             times.push(draft.now.at + time_left);
             standby.is_behind && synced.is_none_or(|it| it.is_from_disk)
-        } else if draft.reported.is_up_to_date(group.home) {
+        } else if draft.reported.is_up_to_date(group.primary) {
             standby.is_behind || can_write(draft, group)
         } else {
             times.push(draft.now.at + RECHECK_EVERY);
@@ -60,14 +60,14 @@ fn lag(draft: &Draft<'_>, standby: &Standby) -> Duration {
 fn can_write(draft: &Draft<'_>, group: &VolumeGroup) -> bool {
     let state = draft.state;
 
-    volume_groups::tasks_using(state, group.home, &group.volumes)
+    volume_groups::tasks_using(state, group.primary, &group.volumes)
         .filter(|it| it.status.state == TaskState::Running)
         .flat_map(|it| volume_groups::tied_mounts(state, it, &group.volumes))
         .filter(|it| it.source.is_writable)
         .any(|it| {
             draft
                 .reported
-                .volume_failure(group.home, &it.name)
+                .volume_failure(group.primary, &it.name)
                 .is_none()
         })
 }

@@ -25,7 +25,7 @@ pub(crate) fn has_enough_managers(state: &State) -> bool {
 
 /// Returns the lease after which all writers of the group have stopped, if they have one.
 pub(crate) fn confirmed(state: &State, group: &VolumeGroup) -> Option<Duration> {
-    let confirmed = &state.data_leases(group.home)?.confirmed;
+    let confirmed = &state.data_leases(group.primary)?.confirmed;
 
     let mut longest = Duration::ZERO;
     for volume in &group.volumes {
@@ -43,14 +43,14 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, groups: &[VolumeGroup]) {
     for group in groups {
         if let Some(length) = wanted_length(state, group) {
             let lengths = group.volumes.iter().map(|it| (it.clone(), length));
-            wanted.entry(group.home).or_default().extend(lengths);
+            wanted.entry(group.primary).or_default().extend(lengths);
         }
     }
 
     for (node, lengths) in wanted {
-        // The failover from a home that is down, or is about to be, needs the lease that it has.
+        // The failover from a primary that is down, or is about to be, needs the lease that it has.
         let is_leaving = !is_up(draft, node) || draft.reported.shutting_down_since(node).is_some();
-        let is_frozen = is_leaving && groups.iter().any(|it| it.home == node);
+        let is_frozen = is_leaving && groups.iter().any(|it| it.primary == node);
         if !is_frozen && let Some(change) = next_change(draft, node, lengths) {
             draft.push(change.into());
         }

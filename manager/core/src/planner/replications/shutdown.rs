@@ -13,10 +13,10 @@ use common::NodeId;
 /// Returns the standby that must take over now.
 pub(super) fn next_primary<'a>(draft: &Draft<'a>, group: &'a VolumeGroup) -> Option<&'a Standby> {
     let state = draft.state;
-    let since = draft.reported.shutting_down_since(group.home)?;
+    let since = draft.reported.shutting_down_since(group.primary)?;
     let (policy, _) = group.standby_policy(state)?;
     let can_fail_over = policy.is_automatic()
-        && state.is_up(group.home)
+        && state.is_up(group.primary)
         && !group.services.is_empty()
         && !group.is_busy(state)
         && leases::confirmed(state, group).is_some()
@@ -49,7 +49,7 @@ pub(crate) fn has_handed_over(draft: &Draft<'_>, node: NodeId) -> bool {
     let groups = volume_groups::groups(state);
     let will_fail_over = groups
         .iter()
-        .any(|it| it.home == node && next_primary(draft, it).is_some());
+        .any(|it| it.primary == node && next_primary(draft, it).is_some());
 
     !will_fail_over && !state.volume_operations().any(needs_node)
 }

@@ -19,7 +19,7 @@ pub(super) fn reconcile(
     group: &VolumeGroup,
 ) -> Option<Timestamp> {
     let state = draft.state;
-    if !group.exists(state) || failover::is_missing_at_home(draft, group) {
+    if !group.exists(state) || failover::is_missing_on_primary(draft, group) {
         return None;
     }
 

@@ -1,9 +1,9 @@
-//! Which nodes can become the home of a group of volumes.
+//! Which nodes can become the primary of a group of volumes.
 
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::{self, filter};
-use crate::state::homes;
+use crate::state::primaries;
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::NodeId;
 use common::node::Node;
@@ -11,7 +11,7 @@ use common::service::Service;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use std::cmp::Reverse;
 
-/// Why a node cannot become the home. The text follows the node's name.
+/// Why a node cannot become the primary. The text follows the node's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsuitable {
     #[error("is {0}")]
@@ -28,11 +28,11 @@ pub(crate) enum Unsuitable {
         container: String,
         volume: VolumeName,
     },
-    #[error("is the home of {}, which the copy would replace", .0.describe())]
-    HomeOfInnerPath(VolumeName),
+    #[error("is the primary of {}, which the copy would replace", .0.describe())]
+    PrimaryOfInnerPath(VolumeName),
     #[error(
         "lacks {}, which the same tasks need and skep cannot copy (after you have moved it, run \
-         `skep volume update --home {node} {volume}`)",
+         `skep volume update --primary {node} {volume}`)",
         volume.describe()
     )]
     Anchored { volume: VolumeName, node: String },
@@ -54,7 +54,7 @@ impl Unsuitable {
 }
 
 /// Checks what a user has configured. A standby needs no more, because room may be free when the
-/// home fails.
+/// primary fails.
 pub(crate) fn check_allowed(
     draft: &Draft<'_>,
     group: &VolumeGroup,
@@ -75,7 +75,7 @@ pub(super) fn may_keep_standby(draft: &Draft<'_>, group: &VolumeGroup, node: &No
 pub(crate) fn possible_targets(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> {
     draft
         .nodes()
-        .filter(|it| it.id != group.home && !group.has_other_processor(draft.state, it))
+        .filter(|it| it.id != group.primary && !group.has_other_processor(draft.state, it))
         .filter(|it| check_allowed_once_available(draft, group, it).is_ok())
         .map(|it| it.id)
         .collect()
@@ -99,14 +99,14 @@ fn check_allowed_once_available(
             && group
                 .volumes
                 .iter()
-                .any(|outer| homes::contains_path(outer, path))
+                .any(|outer| primaries::contains_path(outer, path))
     };
-    let mut homed = draft
+    let mut placed = draft
         .state
         .volumes()
-        .filter(|it| it.home_node() == Some(node.id));
-    if let Some(inner) = homed.find(|it| is_inside(&it.name)) {
-        return Err(Unsuitable::HomeOfInnerPath(inner.name.clone()));
+        .filter(|it| it.primary_node() == Some(node.id));
+    if let Some(inner) = placed.find(|it| is_inside(&it.name)) {
+        return Err(Unsuitable::PrimaryOfInnerPath(inner.name.clone()));
     }
     Ok(())
 }
@@ -127,7 +127,7 @@ pub(crate) fn check_can_run(
     if let Some(volume) = group
         .anchors
         .iter()
-        .find(|it| state.home(it) != Some(node.id))
+        .find(|it| state.primary(it) != Some(node.id))
     {
         return Err(Unsuitable::Anchored {
             volume: volume.clone(),
@@ -157,7 +157,7 @@ pub(crate) fn check_no_container(
         for mount in &writer.mounts {
             let source = VolumeName::new(&mount.source);
             let is_written = |it: &&VolumeName| {
-                mount.has_source(it.source()) || homes::contains_path(it, &source)
+                mount.has_source(it.source()) || primaries::contains_path(it, &source)
             };
 
             if let Some(volume) = group.volumes.iter().find(is_written) {
@@ -171,12 +171,13 @@ pub(crate) fn check_no_container(
     Ok(())
 }
 
-/// Returns the other nodes that are allowed and have the home's kind of processor, the best first.
+/// Returns the other nodes that are allowed and have the primary's kind of processor, the best
+/// first.
 pub(crate) fn candidates(draft: &Draft<'_>, group: &VolumeGroup) -> Vec<NodeId> {
     let state = draft.state;
     let mut nodes: Vec<&Node> = draft
         .nodes()
-        .filter(|it| it.id != group.home && !group.has_other_processor(state, it))
+        .filter(|it| it.id != group.primary && !group.has_other_processor(state, it))
         .filter(|it| check_allowed(draft, group, it).is_ok())
         .collect();
 
@@ -208,7 +209,7 @@ pub(crate) fn unknown_copy<'a>(
     let state = draft.state;
     group.volumes.iter().find(|volume| {
         let mut snapshots = state.snapshots_of(volume);
-        state.phase_on(volume, node) == Some(VolumeHolderPhase::Kept)
+        state.phase_on(volume, node) == Some(VolumeHolderPhase::Present)
             && !snapshots.any(|it| it.node == node && state.may_archive(it))
     })
 }

@@ -128,7 +128,7 @@ impl ReportedState {
     /// Returns the lineage of the volume's live data, as its primary has last reported it.
     pub(crate) fn live_lineage(&self, state: &State, volume: &VolumeName) -> Option<&Lineage> {
         self.inventories
-            .get(&state.home(volume)?)?
+            .get(&state.primary(volume)?)?
             .lineages
             .get(volume)
     }

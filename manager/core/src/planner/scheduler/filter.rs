@@ -5,7 +5,7 @@ use super::exclusive;
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot;
 use crate::planner::pending_reason::Refusal;
-use crate::state::{State, homes};
+use crate::state::{State, primaries};
 use common::Timestamp;
 use common::node::{Availability, Node, NodeState};
 use common::service::{Service, TaskSpec};
@@ -121,7 +121,7 @@ pub(crate) fn may_have_global(state: &State, node: &Node, service: &Service) -> 
 
     is_available
         && check_constraints(node, &service.spec.task).is_ok()
-        && homes::allows_global_task(state, service, node.id)
+        && primaries::allows_global_task(state, service, node.id)
 }
 
 fn has_slot(state: &State, service: &Service, slot: Slot) -> bool {

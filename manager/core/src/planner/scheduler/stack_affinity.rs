@@ -6,7 +6,7 @@
 use super::candidate::Candidate;
 use super::{TaskGroup, filter};
 use crate::planner::draft::Draft;
-use crate::state::homes::{self, Tie};
+use crate::state::primaries::{self, Tie};
 use common::NodeId;
 use common::container::ContainerNetwork;
 use common::network::Port;
@@ -46,12 +46,12 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
         .collect();
 
     let mut with_data = Vec::new();
-    let mut homes = BTreeSet::new();
+    let mut primaries = BTreeSet::new();
     for member in &members {
-        for volume in homes::volumes_of_service(state, member) {
-            if volume.tie.sets_home() {
+        for volume in primaries::volumes_of_service(state, member) {
+            if volume.tie.sets_primary() {
                 with_data.push(member);
-                homes.extend(draft.home(&volume.name));
+                primaries.extend(draft.primary(&volume.name));
             }
         }
     }
@@ -59,7 +59,7 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
     // That node has the images, and its users may rely on its address. But a user may have put the
     // data elsewhere meanwhile.
     if let Some(takeover) = state.takeover_of(service)
-        && (homes.is_empty() || homes.contains(&takeover.project.node))
+        && (primaries.is_empty() || primaries.contains(&takeover.project.node))
     {
         return [takeover.project.node].into();
     }
@@ -69,8 +69,8 @@ fn preferred_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<NodeId> {
         return of_localhost;
     }
 
-    if with_data.is_empty() || !homes.is_empty() {
-        return homes;
+    if with_data.is_empty() || !primaries.is_empty() {
+        return primaries;
     }
 
     // In a first deployment, the data goes to the user's node. Without one, it follows the task
@@ -134,10 +134,10 @@ pub(crate) fn depends_on_data_of(draft: &Draft<'_>, service: &Service, node: Nod
             continue;
         };
 
-        let volumes = homes::volumes_of_service(state, other);
+        let volumes = primaries::volumes_of_service(state, other);
         if volumes
             .iter()
-            .any(|it| it.tie == Tie::Home && state.home(&it.name) == Some(node))
+            .any(|it| it.tie == Tie::Primary && state.primary(&it.name) == Some(node))
         {
             return true;
         }

@@ -1,6 +1,6 @@
-//! Places tasks on the nodes with their data. `state::homes` says what each mount requires.
+//! Places tasks on the nodes with their data. `state::primaries` says what each mount requires.
 
-mod first_home;
+mod first_primary;
 
 use super::candidate::{Candidate, VolumeAffinity, index_of};
 use super::stack_affinity::is_single;
@@ -9,8 +9,8 @@ use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::previous_writer;
 use crate::state::change::{Change, VolumeChange};
-use crate::state::homes::{TaskVolume, Tie};
 use crate::state::lookup;
+use crate::state::primaries::{TaskVolume, Tie};
 use common::NodeId;
 use common::node::{Availability, NodeState};
 use common::service::Service;
@@ -29,11 +29,11 @@ pub(super) struct TaskData<'a> {
     pub(super) group: TaskGroup<'a>,
     pub(super) task: Task,
     pub(super) volumes: Vec<TaskVolume<'a>>,
-    /// See [`sidecars::homeless_volumes`](crate::planner::sidecars::homeless_volumes).
+    /// See [`sidecars::unplaced_volumes`](crate::planner::sidecars::unplaced_volumes).
     pub(super) of_sidecars: Vec<(&'a Service, VolumeName)>,
     /// The node with the anonymous volumes of the slot's previous task.
     pub(super) previous_node: Option<NodeId>,
-    /// See [`homes::created_directories`](crate::state::homes::created_directories).
+    /// See [`primaries::created_directories`](crate::state::primaries::created_directories).
     pub(super) created_directories: Vec<VolumeName>,
 }
 
@@ -43,7 +43,7 @@ impl TaskData<'_> {
         self.previous_node.is_some()
             || !self.created_directories.is_empty()
             || !self.of_sidecars.is_empty()
-            || self.volumes.iter().any(|it| it.tie == Tie::Home)
+            || self.volumes.iter().any(|it| it.tie == Tie::Primary)
     }
 }
 
@@ -69,7 +69,7 @@ pub(super) fn annotate_removals(
     }
 }
 
-/// Marks the home of a single replica. Other tasks avoid a node that has failed often, but a
+/// Marks the primary of a single replica. Other tasks avoid a node that has failed often, but a
 /// database would only be down for longer.
 pub(super) fn annotate_only_choice(
     draft: &Draft<'_>,
@@ -81,9 +81,9 @@ pub(super) fn annotate_only_choice(
         return;
     }
 
-    let pinning = volumes.iter().filter(|it| it.tie == Tie::Home);
-    for home in pinning.filter_map(|it| draft.state.home(&it.name)) {
-        if let Some(index) = index_of(candidates, home) {
+    let pinning = volumes.iter().filter(|it| it.tie == Tie::Primary);
+    for primary in pinning.filter_map(|it| draft.state.primary(&it.name)) {
+        if let Some(index) = index_of(candidates, primary) {
             candidates[index].is_only_choice = true;
         }
     }
@@ -93,7 +93,7 @@ pub(super) fn annotate_only_choice(
 pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &mut [Candidate]) {
     annotate_removals(draft, &data.volumes, candidates);
 
-    // Nothing else is checked meanwhile. A report about the new home would be outdated.
+    // Nothing else is checked meanwhile. A report about the new primary would be outdated.
     if let Some(refusal) = data
         .volumes
         .iter()
@@ -102,23 +102,23 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
         return refuse(candidates, &refusal, |_| true);
     }
 
-    let mut homeless = data.of_sidecars.clone();
-    for volume in data.volumes.iter().filter(|it| it.tie == Tie::Home) {
-        match draft.home(&volume.name) {
-            Some(home) => require_home(draft, volume, home, candidates),
-            None => homeless.push((data.group.service, volume.name.clone())),
+    let mut unplaced = data.of_sidecars.clone();
+    for volume in data.volumes.iter().filter(|it| it.tie == Tie::Primary) {
+        match draft.primary(&volume.name) {
+            Some(primary) => require_primary(draft, volume, primary, candidates),
+            None => unplaced.push((data.group.service, volume.name.clone())),
         }
     }
-    if !homeless.is_empty() {
-        first_home::annotate(draft, data, &homeless, candidates);
+    if !unplaced.is_empty() {
+        first_primary::annotate(draft, data, &unplaced, candidates);
     }
 
     for directory in &data.created_directories {
-        let Some(home) = draft.home(directory) else {
+        let Some(primary) = draft.primary(directory) else {
             continue;
         };
-        if let Some(refusal) = check_exists(draft, directory, home) {
-            refuse(candidates, &refusal, |node| node == home);
+        if let Some(refusal) = check_exists(draft, directory, primary) {
+            refuse(candidates, &refusal, |node| node == primary);
         }
     }
 
@@ -137,19 +137,19 @@ pub(super) fn annotate(draft: &mut Draft<'_>, data: &TaskData<'_>, candidates: &
 
 /// Call this after the task has got a node, so that the next tasks of this plan follow it.
 pub(super) fn record_placement(draft: &mut Draft<'_>, data: &TaskData<'_>, node: NodeId) {
-    for volume in data.volumes.iter().filter(|it| it.tie.sets_home()) {
+    for volume in data.volumes.iter().filter(|it| it.tie.sets_primary()) {
         let name = &volume.name;
-        let is_new_home = draft.home(name).is_none();
-        if is_new_home {
-            draft.set_home(name, node);
+        let is_new_primary = draft.primary(name).is_none();
+        if is_new_primary {
+            draft.set_primary(name, node);
         }
-        if draft.home(name) != Some(node) || !has_content(draft, name, node) {
+        if draft.primary(name) != Some(node) || !has_content(draft, name, node) {
             continue;
         }
 
-        // From now on, this home is never given up, and a task never starts without the content.
+        // From now on, this primary is never given up, and a task never starts without the content.
         let volume = name.clone();
-        if is_new_home {
+        if is_new_primary {
             draft.push(Change::Volume(VolumeChange::FoundBeforeTask {
                 volume,
                 node,
@@ -179,36 +179,36 @@ fn check_not_moving(draft: &Draft<'_>, volume: &TaskVolume<'_>) -> Option<Refusa
     })
 }
 
-fn require_home(
+fn require_primary(
     draft: &mut Draft<'_>,
     volume: &TaskVolume<'_>,
-    home: NodeId,
+    primary: NodeId,
     candidates: &mut [Candidate],
 ) {
     let name = &volume.name;
 
     // Nodes do not report the volumes of plugins, because a plugin that hangs would block them.
     let is_of_plugin = volume.source.named.is_some_and(|it| it.plugin().is_some());
-    if !is_of_plugin && let Some(refusal) = check_exists(draft, name, home) {
-        refuse(candidates, &refusal, |node| node == home);
+    if !is_of_plugin && let Some(refusal) = check_exists(draft, name, primary) {
+        refuse(candidates, &refusal, |node| node == primary);
     }
 
-    let on = draft.state.describe_holder(name, home);
+    let on = draft.state.describe_holder(name, primary);
     let elsewhere = Refusal::VolumeOnOtherNode {
         volume: name.clone(),
         on,
     };
-    refuse(candidates, &elsewhere, |node| node != home);
+    refuse(candidates, &elsewhere, |node| node != primary);
 }
 
-/// Refuses the home if the data is missing there: a disk is not mounted, or a user has removed the
-/// volume by hand. Docker would create an empty one, which looks like data loss. A directory that
-/// is only empty may have been so before.
-fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, home: NodeId) -> Option<Refusal> {
+/// Refuses the primary if the data is missing there: a disk is not mounted, or a user has removed
+/// the volume by hand. Docker would create an empty one, which looks like data loss. A directory
+/// that is only empty may have been so before.
+fn check_exists(draft: &mut Draft<'_>, name: &VolumeName, primary: NodeId) -> Option<Refusal> {
     draft.inspect(name);
 
-    let must_exist = draft.state.phase_on(name, home) == Some(VolumeHolderPhase::Kept);
-    match draft.volume_state(home, name) {
+    let must_exist = draft.state.phase_on(name, primary) == Some(VolumeHolderPhase::Present);
+    match draft.volume_state(primary, name) {
         Some(PathState::Missing) if name.kind() == VolumeKind::Device => {
             Some(Refusal::DeviceMissing {
                 device: name.clone(),
@@ -238,7 +238,7 @@ fn follow_anonymous_volumes(
     let may_stay = !node.status.state.is_down()
         && node.spec.availability != Availability::Drain
         && data.group.spec.allows(node)
-        && draft.homes_allow(&data.volumes, previous);
+        && draft.primaries_allow(&data.volumes, previous);
 
     if is_update && may_stay {
         let elsewhere = Refusal::AnonymousVolumesOnOtherNode {

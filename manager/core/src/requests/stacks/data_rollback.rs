@@ -23,7 +23,7 @@ use common::formats::text::joined;
 use common::stack::PlannedAction;
 use common::status::Progress;
 use common::time::calendar::rfc3339;
-use common::volume::{HomeReason, VolumeName};
+use common::volume::{PrimaryReason, VolumeName};
 use common::{IdGen, Name};
 use std::collections::BTreeSet;
 
@@ -119,7 +119,9 @@ pub(crate) fn progress(state: &State, stack: &Name, rollback: &DataRollback) -> 
         let volume = state.volume(name);
         let failure = volume.and_then(|it| it.move_failure.as_deref());
         let is_replaced = volume.is_some_and(|it| {
-            let is_restored = it.home.is_some_and(|it| it.reason == HomeReason::Restore);
+            let is_restored = it
+                .primary
+                .is_some_and(|it| it.reason == PrimaryReason::Restore);
             is_restored && it.epoch >= rollback.epoch
         });
 
@@ -204,7 +206,7 @@ fn restores(draft: &Draft<'_>, point: &RestorePoint, ids: &mut IdGen) -> Answer<
 
         for volume in one_of_each_group(draft.state, &part.volumes) {
             if matches!(part.copy, PointCopy::Backup(_)) {
-                check_home_is_up(draft.state, volume)?;
+                check_primary_is_up(draft.state, volume)?;
             }
 
             let given = VolumeRestore {
@@ -218,18 +220,18 @@ fn restores(draft: &Draft<'_>, point: &RestorePoint, ids: &mut IdGen) -> Answer<
     Ok(proposals)
 }
 
-fn check_home_is_up(state: &State, volume: &VolumeName) -> Answer<()> {
-    match state.home(volume).filter(|it| !state.is_up(*it)) {
+fn check_primary_is_up(state: &State, volume: &VolumeName) -> Answer<()> {
+    match state.primary(volume).filter(|it| !state.is_up(*it)) {
         None => Ok(()),
-        Some(home) => conflict(format!(
+        Some(primary) => conflict(format!(
             "{} has {volume}, and is down: start it, or first bring the data to another node, as \
              `skep status` shows",
-            state.holder_name(volume, home)
+            state.holder_name(volume, primary)
         )),
     }
 }
 
-/// The restore of a volume includes its group. The volumes that have no home count as one group.
+/// The restore of a volume includes its group. The volumes that have no primary count as one group.
 fn one_of_each_group<'a>(state: &State, volumes: &'a BTreeSet<VolumeName>) -> Vec<&'a VolumeName> {
     let groups = volume_groups::groups(state);
     let group_of = |volume: &VolumeName| groups.iter().position(|it| it.volumes.contains(volume));

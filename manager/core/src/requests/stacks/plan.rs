@@ -301,8 +301,8 @@ impl StackPlan {
         self.describe(&service.spec.name, PlannedAction::Remove { tasks });
     }
 
-    /// Makes `node`, which has the Compose files, the home of the services' relative paths, and the
-    /// first choice for their other new data.
+    /// Makes `node`, which has the Compose files, the primary of the services' relative paths, and
+    /// the first choice for their other new data.
     fn place_new_data(
         &mut self,
         after: &mut State,

@@ -11,7 +11,7 @@ use crate::state::change::{Change, VolumeChange};
 use crate::state::compose_takeovers::{
     ComposeTakeover, ReplacedProject, TakeoverChange, TakeoverStep,
 };
-use crate::state::{State, homes, lookup};
+use crate::state::{State, lookup, primaries};
 use common::container::MountSource;
 use common::formats::text::{joined, quoted};
 use common::formats::units::display_bytes;
@@ -22,7 +22,7 @@ use common::stack::compose_project::{
     ComposeContainer, ComposeData, ComposeProject, ReplacedContainer,
 };
 use common::volume::writers::is_same_path;
-use common::volume::{Home, HomeReason, VolumeName, is_anonymous};
+use common::volume::{Primary, PrimaryReason, VolumeName, is_anonymous};
 use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -141,8 +141,8 @@ impl TakeoverPlan {
     ) -> Answer<StackPlan> {
         let mut changes = Vec::new();
         for adopted in &self.adopted {
-            if state.home(&adopted.volume).is_none() {
-                changes.push(self.set_home(adopted.volume.clone()));
+            if state.primary(&adopted.volume).is_none() {
+                changes.push(self.set_primary(adopted.volume.clone()));
             }
             changes.push(Change::Volume(VolumeChange::Adopt {
                 volume: adopted.volume.clone(),
@@ -156,12 +156,12 @@ impl TakeoverPlan {
         Ok(plan)
     }
 
-    fn set_home(&self, volume: VolumeName) -> Change {
-        let home = Home {
+    fn set_primary(&self, volume: VolumeName) -> Change {
+        let primary = Primary {
             node: self.node,
-            reason: HomeReason::ExistingData,
+            reason: PrimaryReason::ExistingData,
         };
-        Change::Volume(VolumeChange::SetHome { volume, home })
+        Change::Volume(VolumeChange::SetPrimary { volume, primary })
     }
 
     /// Returns the changes that follow those of the deployment. `after` has all of its services.
@@ -170,17 +170,17 @@ impl TakeoverPlan {
 
         let mut changes = Vec::new();
         for volume in volumes.iter().cloned() {
-            match after.home(&volume) {
-                None => changes.push(self.set_home(volume)),
-                Some(home) if home == self.node => {}
-                Some(home) => {
+            match after.primary(&volume) {
+                None => changes.push(self.set_primary(volume)),
+                Some(primary) if primary == self.node => {}
+                Some(primary) => {
                     return conflict(format!(
-                        "Docker Compose uses {} on {}, but its home is {}, which has other data: \
-                         see `skep volume inspect {volume}`. To use the data of the home, run \
+                        "Docker Compose uses {} on {}, but its primary is {}, which has other data: \
+                         see `skep volume inspect {volume}`. To use the data of the primary, run \
                          `docker compose down` first",
                         volume.describe(),
                         lookup::node_name(after, self.node),
-                        after.describe_holder(&volume, home),
+                        after.describe_holder(&volume, primary),
                     ));
                 }
             }
@@ -197,7 +197,7 @@ impl TakeoverPlan {
         Ok(changes)
     }
 
-    /// Returns the data of the old containers that must have its home on their node.
+    /// Returns the data of the old containers that must have its primary on their node.
     fn volumes_to_keep(&self, after: &State) -> Answer<BTreeSet<VolumeName>> {
         let node = lookup::node(after, &self.node.to_string())?;
         let mut volumes = BTreeSet::new();
@@ -205,10 +205,10 @@ impl TakeoverPlan {
         for service in services(after, &self.stack) {
             let name = &service.spec.name;
 
-            for volume in homes::volumes_of_service(after, service) {
+            for volume in primaries::volumes_of_service(after, service) {
                 let mut old_data = self.project.containers.iter().flat_map(|it| &it.data);
                 let is_old = old_data.any(|it| is_same_path(&it.source, volume.name.source()));
-                if !is_old || !volume.tie.sets_home() {
+                if !is_old || !volume.tie.sets_primary() {
                     continue;
                 }
 
@@ -401,7 +401,7 @@ fn needs_takeover(state: &State, spec: &StackSpec, project: &ComposeProject) -> 
             .map(|it| &it.source)
     };
     sources().any(|it| is_anonymous(it))
-        && sources().all(|it| state.home(&VolumeName::new(it)).is_none())
+        && sources().all(|it| state.primary(&VolumeName::new(it)).is_none())
 }
 
 fn check_project(

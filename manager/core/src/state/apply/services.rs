@@ -3,7 +3,7 @@
 use crate::state::image_volumes::volumes_of_earlier_image;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::{REPLICAS_MAX, State};
-use crate::state::{autoscaling, homes, schedule};
+use crate::state::{autoscaling, primaries, schedule};
 use common::service::update::{Update, UpdateFailure, UpdateState};
 use common::service::{PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::{ServiceId, Stamp, Version};
@@ -273,7 +273,7 @@ impl State {
         }
 
         let service = Arc::clone(service);
-        if homes::has_sources(&service, &service.spec.task) {
+        if primaries::has_sources(&service, &service.spec.task) {
             self.remember_excluded_volumes();
         }
         self.unindex_addresses(id);

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Key<'a> {
     stack: &'a Name,
-    home: NodeId,
+    primary: NodeId,
     is_automatic: bool,
     constraints: BTreeSet<String>,
 }
@@ -58,7 +58,7 @@ fn key<'a>(state: &'a State, group: &VolumeGroup) -> Option<Key<'a>> {
 
     Some(Key {
         stack,
-        home: group.home,
+        primary: group.primary,
         is_automatic: policy.is_automatic(),
         constraints: specs()
             .flat_map(|it| &it.task.constraints)

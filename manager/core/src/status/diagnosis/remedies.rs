@@ -5,7 +5,7 @@ use crate::planner::previous_writer;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
-use crate::state::{homes, volume_groups};
+use crate::state::{primaries, volume_groups};
 use crate::status::service::rollback_with_data;
 use crate::status::{ClusterView, data};
 use common::container::{ImageShare, MountSource};
@@ -47,7 +47,7 @@ pub(in crate::status) fn remedy(purpose: impl Into<String>, command: String) -> 
     }
 }
 
-/// Returns at least one remedy for a volume whose home has lost it, or is lost itself.
+/// Returns at least one remedy for a volume whose primary has lost it, or is lost itself.
 pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
     let mut remedies = use_copies(view, volume);
     if remedies.is_empty() {
@@ -121,7 +121,7 @@ pub(in crate::status) fn use_backup(view: ClusterView<'_>, volume: &VolumeName) 
     let newest = state.backups().snapshots_of(volume).next()?;
 
     let mut command = "skep snapshot restore ".to_owned();
-    if !state.home(volume).is_some_and(|it| state.is_up(it)) {
+    if !state.primary(volume).is_some_and(|it| state.is_up(it)) {
         command += "--node NODE ";
     }
     command += &quoted(volume);
@@ -151,7 +151,7 @@ fn give_up(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
     let recorded = view.state.volume(volume);
     if let Some(node) = recorded.and_then(|it| requests::volumes::copy_in_place(view.state, it)) {
         let node = view.state.holder_name(volume, node);
-        let command = format!("skep volume update --home {node} {}", quoted(volume));
+        let command = format!("skep volume update --primary {node} {}", quoted(volume));
         return remedy(
             format!("use the files that {node} has under that name"),
             command,
@@ -165,16 +165,16 @@ fn give_up(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
     )
 }
 
-fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<Remedy> {
+fn other_primary(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<Remedy> {
     let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
         return None;
     };
 
     let state = view.state;
-    let at_home = state
-        .home(volume)
+    let on_primary = state
+        .primary(volume)
         .and_then(|it| view.volume_state(it, volume));
-    if at_home == Some(PathState::Missing) {
+    if on_primary == Some(PathState::Missing) {
         return replace_data(view, volume).into_iter().next();
     }
 
@@ -192,7 +192,11 @@ fn other_home(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Option<R
     let purpose = format!("use {}, after you have copied the data there", node.name);
     Some(remedy(
         purpose,
-        format!("skep volume update --home {} {}", node.name, quoted(volume)),
+        format!(
+            "skep volume update --primary {} {}",
+            node.name,
+            quoted(volume)
+        ),
     ))
 }
 
@@ -446,7 +450,7 @@ impl Remedies<'_> {
             return false;
         };
 
-        let mut others = homes::volumes_of_service(self.view.state, self.service);
+        let mut others = primaries::volumes_of_service(self.view.state, self.service);
         others.retain(|it| it.name != *volume);
         others
             .iter()
@@ -456,7 +460,10 @@ impl Remedies<'_> {
     /// Returns the remedies for a task that all nodes refuse. Nodes that fulfill the constraints
     /// come first, because the user has excluded the others on purpose.
     pub(super) fn of_refusals(&self, refusals: &[(NodeId, Refusal)]) -> Vec<Remedy> {
-        if let Some(remedies) = refusals.iter().find_map(|(_, it)| self.of_removed_home(it)) {
+        if let Some(remedies) = refusals
+            .iter()
+            .find_map(|(_, it)| self.of_removed_primary(it))
+        {
             return remedies;
         }
 
@@ -468,17 +475,17 @@ impl Remedies<'_> {
         });
 
         // Nothing helps on a node without the data.
-        let other_home = candidates
+        let other_primary = candidates
             .iter()
             .filter_map(|(node, it)| {
-                let remedy = other_home(self.view, node, it)?;
+                let remedy = other_primary(self.view, node, it)?;
                 Some((remedy, self.has_other_data(node, it)))
             })
             .min_by_key(|(remedy, has_other_data)| (remedy.action.is_none(), !has_other_data))
             .map(|(remedy, _)| remedy);
         candidates.retain(|(_, it)| !matches!(it, Refusal::VolumeOnOtherNode { .. }));
-        let is_home_excluded = candidates.is_empty();
-        if is_home_excluded {
+        let is_primary_excluded = candidates.is_empty();
+        if is_primary_excluded {
             candidates = excluded;
             candidates.retain(|(_, it)| matches!(it, Refusal::Constraint(_)));
         }
@@ -495,27 +502,27 @@ impl Remedies<'_> {
             }
         }
 
-        if is_home_excluded {
-            remedies.extend(other_home);
+        if is_primary_excluded {
+            remedies.extend(other_primary);
         }
         remedies
     }
 
-    /// Returns the remedies for a volume whose home is a node that was removed from the cluster.
-    fn of_removed_home(&self, refusal: &Refusal) -> Option<Vec<Remedy>> {
+    /// Returns the remedies for a volume whose primary is a node that was removed from the cluster.
+    fn of_removed_primary(&self, refusal: &Refusal) -> Option<Vec<Remedy>> {
         let Refusal::VolumeOnOtherNode { volume, .. } = refusal else {
             return None;
         };
 
-        let home = self
+        let primary = self
             .view
             .state
-            .home(volume)
+            .primary(volume)
             .filter(|it| self.view.state.node(*it).is_none())?;
 
         let purpose = format!(
             "let {} join again",
-            self.view.state.holder_name(volume, home)
+            self.view.state.holder_name(volume, primary)
         );
         let mut remedies = vec![remedy(purpose, "skep join-token worker".to_owned())];
         remedies.extend(replace_data(self.view, volume));
@@ -561,7 +568,7 @@ impl Remedies<'_> {
             }
             Refusal::VolumeMissing { volume } => replace_data(self.view, volume),
             Refusal::DeviceMissing { device } => {
-                if self.view.state.home(device).is_none() {
+                if self.view.state.primary(device).is_none() {
                     return Vec::new();
                 }
                 let command = format!("skep volume rm --forget {}", quoted(device));

@@ -118,7 +118,7 @@ fn a_task_whose_start_hangs_moves_after_five_minutes() {
 }
 
 #[test]
-fn a_task_waits_for_the_overloaded_home_of_its_volume() {
+fn a_task_waits_for_the_overloaded_primary_of_its_volume() {
     let mut cluster = World::with_leader(1, 1);
     cluster.deploy_with_hanging_start(with_volume(web(1), Some("data")), 1);
     let task = cluster.starting_task(1);
@@ -134,11 +134,11 @@ fn a_task_waits_for_the_overloaded_home_of_its_volume() {
 #[test]
 fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
     let mut cluster = World::with_leader(1, 1);
-    let mut without_home = with_volume(web(1), None);
-    let policies = &mut Arc::make_mut(&mut without_home.task).volume_policies;
+    let mut without_primary = with_volume(web(1), None);
+    let policies = &mut Arc::make_mut(&mut without_primary.task).volume_policies;
     policies.insert("web-anonymous-data".to_owned(), VolumePolicy::None);
 
-    cluster.deploy(without_home);
+    cluster.deploy(without_primary);
     assert_eq!(cluster.spread("web"), [1, 0]);
     cluster.agents.creating_networks = Some(1);
 
@@ -155,7 +155,7 @@ fn a_task_that_waits_for_its_networks_stays_with_its_anonymous_volume() {
 }
 
 #[test]
-fn a_volume_gets_no_home_until_a_slow_engine_has_listed_its_volumes() {
+fn a_volume_gets_no_primary_until_a_slow_engine_has_listed_its_volumes() {
     let mut cluster = World::with_leader(1, 1);
     cluster.agents.listing_volumes = Some(2);
     cluster.elect(1);

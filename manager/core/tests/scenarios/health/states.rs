@@ -12,17 +12,17 @@ pub(super) const STATES: &[(&str, &str)] = &[
     ),
     ("a move gets no further", "mv data b; plan; advance 11m"),
     ("a move has ended", "MOVED"),
-    ("the home is down", "STANDBY; down a; plan; monitor 3m"),
+    ("the primary is down", "STANDBY; down a; plan; monitor 3m"),
     (
-        "the home of two volumes is down",
+        "the primary of two volumes is down",
         "TWO_STANDBYS; down a; plan",
     ),
     (
-        "the home is down, and the standby incomplete",
+        "the primary is down, and the standby incomplete",
         "standby data manual; plan; down a; plan",
     ),
     (
-        "the home and the standby are down",
+        "the primary and the standby are down",
         "STANDBY; down a; down b; plan",
     ),
     (
@@ -67,7 +67,7 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "remove db; settle; volumes a; plan",
     ),
     (
-        "a standby without a service has lost its home",
+        "a standby without a service has lost its primary",
         "STANDBY; remove db; settle; down a; remove-node a; plan",
     ),
     (
@@ -94,7 +94,7 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "node c; a cannot-reach b; c cannot-reach b; monitor 2m",
     ),
     (
-        "a cut keeps two standbys from their homes",
+        "a cut keeps two standbys from their primaries",
         "TWO_STANDBYS; advance 10m; b cannot-reach a",
     ),
     (

@@ -4,7 +4,7 @@
 //! files a /srv/db /dev/ttyUSB0   the node has content at these paths, and at no others
 //! deploy a db replicas=1 volume=./db + web replicas=2
 //!                                deploys services as the stack `app`, on this node
-//! set-home data b
+//! set-primary data b
 //! remove-volume data b           only the copy on this node
 //! asks drain a                   prints what a user has to confirm for the command, and runs it,
 //!                                unless it lacks a volume policy
@@ -34,10 +34,12 @@ impl World {
                 self.files.insert(self.node(node).id, paths);
             }
             ["deploy", node, services @ ..] => self.deploy_stack(node, services),
-            ["set-home", volume, node] => match volumes::set_home(&self.state, volume, node) {
-                Ok(changes) => self.commit(changes),
-                Err(refusal) => self.show(&[format!("refuses: {refusal}")]),
-            },
+            ["set-primary", volume, node] => {
+                match volumes::set_primary(&self.state, volume, node) {
+                    Ok(changes) => self.commit(changes),
+                    Err(refusal) => self.show(&[format!("refuses: {refusal}")]),
+                }
+            }
             ["remove-volume", volume, node] => self.remove_copy(volume, node),
             ["asks", command @ ..] => {
                 self.shows_risks = true;
@@ -175,9 +177,9 @@ impl World {
         let mut lines = Vec::new();
         for volume in self.state.volumes() {
             for (node, holder) in &volume.holders {
-                let role = match volume.home_node() {
-                    Some(home) if home == *node => "home",
-                    _ if self.state.is_unused_beside_home(volume, *node) => "unused",
+                let role = match volume.primary_node() {
+                    Some(primary) if primary == *node => "primary",
+                    _ if self.state.is_unused_beside_primary(volume, *node) => "unused",
                     _ => "copy",
                 };
                 let name = self.state.holder_name(&volume.name, *node);

@@ -58,7 +58,7 @@ impl World {
         match words {
             ["write", volume] => {
                 let volume = VolumeName::new(*volume);
-                let primary = self.state.home(&volume).expect("it has a primary");
+                let primary = self.state.primary(&volume).expect("it has a primary");
                 self.disks.writes += 1;
                 self.disk(primary).data(&volume).number = 1 + self.disks.writes;
             }

@@ -75,7 +75,7 @@ use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests;
 use manager_core::state::change::Change;
 use manager_core::state::outcome::Event;
-use manager_core::state::{State, homes};
+use manager_core::state::{State, primaries};
 use manager_core::status::{self, Goal};
 use settings::{configure, generic, pairs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -654,7 +654,7 @@ impl World {
     fn report_volumes(&mut self, task: TaskId, node: NodeId) {
         let task = self.state.task(task).expect("a task");
         let mut names = self.reported.volumes_of(node).cloned().unwrap_or_default();
-        for volume in homes::volumes_of_task(&self.state, task) {
+        for volume in primaries::volumes_of_task(&self.state, task) {
             let source = volume.name.source().to_owned();
             match volume.name.kind() {
                 VolumeKind::Named => {

@@ -25,7 +25,7 @@ use super::World;
 use common::command::{Risks, VolumeRestore};
 use common::status::volume::SnapshotView;
 use common::volume::VolumeName;
-use common::volume::home_report::{DiskFailure, HomeReport};
+use common::volume::primary_report::{DiskFailure, PrimaryReport};
 use common::volume::standby::{FailoverMode, StandbyPolicyUpdate};
 use common::volume::writers::{RunningWriter, WritableMount};
 use manager_core::planner::draft::Draft;
@@ -74,31 +74,31 @@ impl World {
                 self.commit(changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
-            [node, "confirms"] => self.report_home(node, HomeReport::default()),
+            [node, "confirms"] => self.report_primary(node, PrimaryReport::default()),
             [node, "read-only", volumes @ ..] => {
                 let failed = volumes
                     .iter()
                     .map(|it| (VolumeName::new(*it), DiskFailure::ReadOnly));
-                let report = HomeReport {
+                let report = PrimaryReport {
                     failed_volumes: failed.collect(),
                     system_disk: volumes.is_empty().then_some(DiskFailure::ReadOnly),
-                    ..HomeReport::default()
+                    ..PrimaryReport::default()
                 };
-                self.report_home(node, report);
+                self.report_primary(node, report);
             }
             [node, "fills", path] => {
-                let report = HomeReport {
+                let report = PrimaryReport {
                     path_on_full_disk: Some((*path).to_owned()),
-                    ..HomeReport::default()
+                    ..PrimaryReport::default()
                 };
-                self.report_home(node, report);
+                self.report_primary(node, report);
             }
             [node, "shuts-down"] => {
-                let report = HomeReport {
+                let report = PrimaryReport {
                     is_shutting_down: true,
-                    ..HomeReport::default()
+                    ..PrimaryReport::default()
                 };
-                self.report_home(node, report);
+                self.report_primary(node, report);
             }
             [node, "docker-run", volume] => self.report_other_writer(node, volume),
             ["restore-snapshot", volume, data] => {
@@ -168,7 +168,7 @@ impl World {
         self.commit(changes.expect("the policy is valid"));
     }
 
-    fn report_home(&mut self, node: &str, mut report: HomeReport) {
+    fn report_primary(&mut self, node: &str, mut report: PrimaryReport) {
         let node = self.node(node).id;
         report.lease_version = self
             .state
@@ -177,7 +177,7 @@ impl World {
             .unwrap_or_default();
 
         let now = self.stamp().at;
-        self.reported.set_home(&self.state, node, report, now);
+        self.reported.set_primary(&self.state, node, report, now);
         self.planner.on_replications_reported();
     }
 

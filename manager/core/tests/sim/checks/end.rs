@@ -241,15 +241,15 @@ fn may_run(world: &World, service: &Service, slot: Slot, node: &Node) -> bool {
     if order::unmet(world.log.state(), service).is_some() {
         return false;
     }
-    let home = data::home_of_slot(world.log.state(), service, slot);
+    let primary = data::primary_of_slot(world.log.state(), service, slot);
     // A task that is bound to one node can run only if that node can get the image.
     let image = service.spec.task.container.image.full();
     let machine = world.machine(node.id);
-    let is_fit = match home {
+    let is_fit = match primary {
         None => true,
-        Some(home) => {
+        Some(primary) => {
             let has_image = machine.engine.images().contains(image);
-            home == node.id && (has_image || world.registry.images.contains(image))
+            primary == node.id && (has_image || world.registry.images.contains(image))
         }
     };
     is_fit && world.machine(node.id).has_power() && node.spec.availability == Availability::Active

@@ -13,7 +13,7 @@ use common::service::{Mode, Service, ServicePhase};
 use common::task::{DesiredState, Task, TaskState};
 use manager_core::state::change::{Batch, Change};
 use manager_core::state::rebalancing::RebalancingChange;
-use manager_core::state::{State, homes};
+use manager_core::state::{State, primaries};
 use std::time::Duration;
 
 const OUTAGE_WAIT_MIN: Duration = Duration::from_secs(15);
@@ -68,15 +68,15 @@ fn evicted_too_early(before: &State, after: &State, task: &Task) -> Option<Viola
     let node = after.node(task.placement.node()?)?;
     let wait = wait_on(node, service, task)?;
 
-    // A user has chosen how long the failover of a volume waits, or has given it another home.
+    // A user has chosen how long the failover of a volume waits, or has given it another primary.
     // One plan can both stop a task for a move, and give that move up.
-    let volumes = homes::volumes_of_task(after, task);
+    let volumes = primaries::volumes_of_task(after, task);
     let is_leaving = volumes.iter().any(|it| {
         before.stopping_operation(&it.name).is_some()
             || after.stopping_operation(&it.name).is_some()
             || after
-                .home(&it.name)
-                .is_some_and(|home| it.tie == homes::Tie::Home && home != node.id)
+                .primary(&it.name)
+                .is_some_and(|primary| it.tie == primaries::Tie::Primary && primary != node.id)
     });
 
     let has_other_reason = node.spec.availability == Availability::Drain

@@ -11,7 +11,7 @@ use common::service::update::UpdateOrder;
 use common::task::{DesiredState, Failure, Slot, Task, TaskState};
 use common::{NodeId, Timestamp, Version};
 use manager_core::state::change::{Batch, Change};
-use manager_core::state::{State, homes};
+use manager_core::state::{State, primaries};
 
 /// The minimum time without contact before a node may count as down.
 const TIMEOUT_MIN_MS: u64 = 2_000;
@@ -115,7 +115,7 @@ fn stranded(task: &Task, before: &State, after: &State) -> Option<Violation> {
                 && !service.spec.mode.is_per_node()
                 && !depends_on_data_on(task, before, id)
                 && (task.desired < DesiredState::Running
-                    || !data::has_home_on(after, task, id)) =>
+                    || !data::has_primary_on(after, task, id)) =>
         {
             "is down"
         }
@@ -131,7 +131,7 @@ fn stranded(task: &Task, before: &State, after: &State) -> Option<Violation> {
 /// Whether the task would be of no use on another node.
 fn needs_node(task: &Task, state: &State, node: NodeId) -> bool {
     task.slot == Slot::Node(node)
-        || data::has_home_on(state, task, node)
+        || data::has_primary_on(state, task, node)
         || depends_on_data_on(task, state, node)
 }
 
@@ -141,8 +141,8 @@ fn depends_on_data_on(task: &Task, state: &State, node: NodeId) -> bool {
         .iter()
         .flat_map(|it| &it.spec.depends_on)
         .filter_map(|it| state.service_named(it.service.as_str()))
-        .flat_map(|it| homes::volumes_of_service(state, it))
-        .any(|it| state.home(&it.name) == Some(node))
+        .flat_map(|it| primaries::volumes_of_service(state, it))
+        .any(|it| state.primary(&it.name) == Some(node))
 }
 
 fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
@@ -174,10 +174,10 @@ fn misplaced(task: &Task, after: &State, now: Timestamp) -> Option<Violation> {
 /// A task must run where its volume is. Elsewhere it would start with an empty volume.
 fn separated_from_data(task: &Task, before: &State) -> Option<Violation> {
     let node = task.placement.node()?;
-    let home = data::home(before, task)?;
-    (node != home).then(|| {
+    let primary = data::primary(before, task)?;
+    (node != primary).then(|| {
         let detail = format!(
-            "{} was placed on {node}, and its data is on {home}",
+            "{} was placed on {node}, and its data is on {primary}",
             task.id
         );
         Violation {

@@ -10,7 +10,7 @@ use common::volume::VolumePolicy;
 use common::{ServiceId, TaskId};
 use manager_core::state::State;
 use manager_core::state::change::{Batch, Change};
-use manager_core::state::homes;
+use manager_core::state::primaries;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -87,9 +87,9 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
         old.template != it.template && !it.spec.task.is_satisfied_by(it.task_spec(old.template))
     });
     let runs = old.status.state == TaskState::Running && old.desired == DesiredState::Running;
-    let is_data_leaving = homes::volumes_of_task(after, old).iter().any(|it| {
+    let is_data_leaving = primaries::volumes_of_task(after, old).iter().any(|it| {
         let is_elsewhere =
-            it.tie == homes::Tie::Home && after.home(&it.name) != old.placement.node();
+            it.tie == primaries::Tie::Primary && after.primary(&it.name) != old.placement.node();
 
         // The plan that stops the task for a move may also abort that move.
         let is_moving = |state: &State| state.stopping_operation(&it.name).is_some();
@@ -103,11 +103,13 @@ fn stops_for_replacement(before: &State, after: &State, old: &Task) -> bool {
 fn order(state: &State, task: &Task) -> Option<UpdateOrder> {
     let service = state.service(task.service)?;
     let has_one_writer = service.spec.task.at_most_one || service.spec.mode.is_per_node();
-    let has_data = homes::volumes_of_service(state, service).iter().any(|it| {
-        it.source.is_writable
-            && it.policy != Some(VolumePolicy::None)
-            && (it.tie != homes::Tie::Shared || has_one_writer)
-    });
+    let has_data = primaries::volumes_of_service(state, service)
+        .iter()
+        .any(|it| {
+            it.source.is_writable
+                && it.policy != Some(VolumePolicy::None)
+                && (it.tie != primaries::Tie::Shared || has_one_writer)
+        });
 
     if has_data {
         Some(UpdateOrder::StopFirst)

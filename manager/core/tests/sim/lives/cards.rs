@@ -5,8 +5,8 @@ use super::Life;
 use super::steps::DiskFault;
 use crate::{agent, engine};
 use agent_core::replication;
-use common::volume::home_report::DiskFailure;
 use common::volume::lineage::{Author, Fingerprint, Lineage, Marker};
+use common::volume::primary_report::DiskFailure;
 use common::volume::replication::{
     FailureKind, ReplicationFailure, ReplicationOrder, ReplicationReport, ReplicationReports,
     ReplicationWork, RestoreSource, SyncTime,
@@ -152,7 +152,7 @@ impl Life {
                 failed.insert(name.clone(), DiskFailure::ReadOnly);
             }
         }
-        machine.agent.home.failed_volumes = failed;
+        machine.agent.primary.failed_volumes = failed;
     }
 
     pub(super) fn is_working(&self, node: NodeId) -> bool {

@@ -153,7 +153,7 @@ pub(super) fn parse(state: &State, words: &[&str]) -> Option<Command> {
             volume: text(volume),
             node: None,
         },
-        ["volume", "update", "--home", node, volume] => Command::SetVolumeHome {
+        ["volume", "update", "--primary", node, volume] => Command::SetVolumePrimary {
             volume: text(volume),
             node: text(node),
         },

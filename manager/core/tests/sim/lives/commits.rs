@@ -31,11 +31,11 @@ pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
     let mut random = IdGen::from_seed(seed);
 
     let push = Step::Deploy(Edit::Nothing);
-    for step in [push, push, Step::Type(DEPLOY_COMMIT, Which::Home)].repeat(3) {
+    for step in [push, push, Step::Type(DEPLOY_COMMIT, Which::Primary)].repeat(3) {
         let position = steps.len() - random.below(steps.len() as u64 * 3 / 4) as usize;
         steps.insert(position, step);
     }
-    steps.insert(0, Step::Type(FOLLOW, Which::Home));
+    steps.insert(0, Step::Type(FOLLOW, Which::Primary));
 }
 
 fn source() -> GitSource {

@@ -16,9 +16,9 @@ pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
 
     for _ in 0..3 {
         let round_trip = [
-            Step::Type("stack rm shop", Which::Home),
+            Step::Type("stack rm shop", Which::Primary),
             Step::Wait { seconds: 15 },
-            Step::ComposeUp(Which::Home),
+            Step::ComposeUp(Which::Primary),
             Step::Deploy(Edit::Nothing),
             Step::Wait {
                 seconds: random.below(4),

@@ -11,7 +11,7 @@ use common::task::{Slot, Task};
 use common::volume::VolumeName;
 use common::{Name, NodeId};
 use manager_core::features::forecast::{self, ClusterCopy, Managers};
-use manager_core::state::{State, homes, volume_groups};
+use manager_core::state::{State, primaries, volume_groups};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::time::Duration;
@@ -99,8 +99,8 @@ impl Life {
         let before = self.world.log.state().clone();
         let rows = VolumeName::new(self.file.rows);
         let mut nodes = Vec::from_iter(before.nodes().map(|it| it.id));
-        // The home fails more often, because it has the most to lose.
-        nodes.extend(before.home(&rows).filter(|it| before.is_up(*it)));
+        // The primary fails more often, because it has the most to lose.
+        nodes.extend(before.primary(&rows).filter(|it| before.is_up(*it)));
         let node = nodes[self.world.rng.below(nodes.len() as u64) as usize];
 
         let forecast = self.forecast(node);
@@ -130,7 +130,7 @@ impl Life {
             };
         }
 
-        if before.home(&rows) == Some(node)
+        if before.primary(&rows) == Some(node)
             && let Some(lost) = self.lost_time(&rows, node, &before)
         {
             let mut caveats = forecast.effects.iter().flat_map(|it| &it.caveats);
@@ -174,7 +174,7 @@ impl Life {
                 slots.retain(|slot| {
                     let mut tasks = state.tasks_of(service.id).filter(|it| it.is_live());
                     tasks.any(|it| {
-                        it.slot == *slot && homes::pinning_volume(state, it, node).is_some()
+                        it.slot == *slot && primaries::pinning_volume(state, it, node).is_some()
                     })
                 });
                 watched.insert(service.spec.name.clone(), slots);
@@ -266,16 +266,16 @@ impl Life {
                 .is_some_and(|it| it.now.at.since(new.created.at) < MOVE_TIME)
     }
 
-    /// Returns the time whose rows the new home lacks, if the volume has failed over.
+    /// Returns the time whose rows the new primary lacks, if the volume has failed over.
     fn lost_time(&self, volume: &VolumeName, former: NodeId, before: &State) -> Option<Duration> {
-        let home = self
+        let primary = self
             .world
             .log
             .state()
-            .home(volume)
+            .primary(volume)
             .filter(|it| *it != former)?;
         let written = &self.cards[&former].places.get(volume)?.rows;
-        let found = &self.cards[&home].places.get(volume)?.rows;
+        let found = &self.cards[&primary].places.get(volume)?.rows;
 
         let kept = written
             .iter()

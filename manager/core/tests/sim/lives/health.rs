@@ -27,7 +27,8 @@ const LOSSES: [(&str, &str); 3] = [
     ("skep snapshot restore", "restore th"),
 ];
 
-/// Whether a node is connected, a service runs, or a volume is on all the cards that should have it.
+/// Whether a node is connected, a service runs, or a volume is on all the cards that should have
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Fact {
     subject: Subject,
@@ -119,7 +120,8 @@ impl Life {
         }
     }
 
-    /// Presses the buttons of the problems that are left after the faults. Each must end its problem.
+    /// Presses the buttons of the problems that are left after the faults. Each must end its
+    /// problem.
     pub(super) fn check_remedies_help(&mut self) {
         for problem in self.problems().unwrap_or_default() {
             let Some(remedy) = problem.remedies.iter().find(|it| is_change(it)) else {
@@ -183,7 +185,7 @@ impl Life {
         // The data of a node that is away has no problem of its own.
         for group in volume_groups::groups(state)
             .iter()
-            .filter(|it| self.is_connected(it.home))
+            .filter(|it| self.is_connected(it.primary))
         {
             facts.extend(self.has_all_copies(group).map(|holds| Fact {
                 subject: Subject::Volume(group.name().clone()),
@@ -193,20 +195,20 @@ impl Life {
         facts
     }
 
-    /// Returns `None` if the home has no rows to copy, or a disk has a fault.
+    /// Returns `None` if the primary has no rows to copy, or a disk has a fault.
     fn has_all_copies(&self, group: &VolumeGroup) -> Option<bool> {
         let state = self.world.log.state();
         if group
             .volumes
             .iter()
-            .any(|it| self.is_pruned(it, group.home))
+            .any(|it| self.is_pruned(it, group.primary))
         {
             return Some(false);
         }
 
-        let at_home = &self.cards[&group.home].places;
+        let on_primary = &self.cards[&group.primary].places;
         let has_rows =
-            group.exists(state) && group.volumes.iter().all(|it| at_home.contains_key(it));
+            group.exists(state) && group.volumes.iter().all(|it| on_primary.contains_key(it));
         if !has_rows || self.cards.values().any(|it| it.fault.is_some()) {
             return None;
         }

@@ -227,7 +227,7 @@ impl Life {
         let was_unreachable = writer
             .task
             .is_some_and(|it| self.ledger.abandoned.contains(&it));
-        was_unreachable && self.world.log.state().home(volume) != Some(node)
+        was_unreachable && self.world.log.state().primary(volume) != Some(node)
     }
 
     /// Takes note of what `skep status` says about automatic failovers.

@@ -25,7 +25,7 @@ impl Life {
             for (name, data) in &card.places {
                 let phase = state.volume(name).and_then(|it| it.phase_on(*node));
                 let is_found = phase.is_none() && is_member && data.marker.is_some();
-                if self.is_listed(*node, name) || (is_found && state.home(name).is_some()) {
+                if self.is_listed(*node, name) || (is_found && state.primary(name).is_some()) {
                     add(&data.rows);
                 }
             }
@@ -89,7 +89,7 @@ impl Life {
     /// Whether the node is the primary, and nothing is about to change that.
     pub(super) fn is_settled_on(&self, node: NodeId, volume: &VolumeName) -> bool {
         let state = self.world.log.state();
-        state.home(volume) == Some(node) && state.operation_on(volume).is_none()
+        state.primary(volume) == Some(node) && state.operation_on(volume).is_none()
     }
 
     pub(super) fn has_disk(&self, node: NodeId) -> bool {
@@ -103,7 +103,7 @@ impl Life {
 
     /// A standby follows the data that descends from it, and other ancestors expire.
     fn is_ancestor(&self, volume: &VolumeName, lineage: &Lineage) -> bool {
-        let primary = self.world.log.state().home(volume);
+        let primary = self.world.log.state().primary(volume);
         let data = primary.and_then(|it| self.cards[&it].places.get(volume));
         let marker = data.and_then(|it| it.marker.as_ref());
 

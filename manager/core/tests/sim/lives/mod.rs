@@ -1,4 +1,4 @@
-//! The life of a cluster with a database: what its owner types, and the accidents of a home.
+//! The life of a cluster with a database: what its owner types, and the accidents of a primary.
 //!
 //! A seed gives a list of [`steps`]. The [`owner`] plays them against the real requests, planner
 //! and decisions of the agents, on simulated [`cards`]. The [`ledger`] has the rules. A life that

@@ -86,7 +86,7 @@ impl Life {
             }
             Step::RestoreCluster => self.restore_cluster(),
             Step::FollowRemedies => self.follow_remedies(),
-            Step::Recover => self.recover_without(self.node(Which::Home)),
+            Step::Recover => self.recover_without(self.node(Which::Primary)),
 
             Step::ComposeUp(on) => self.compose_up(self.node(on)),
             Step::EmptyVolume => self.empty_volume(),
@@ -119,7 +119,7 @@ impl Life {
                 faults::lose_machine(&mut self.world, node);
             }
             Step::ShutDown(which) => self.shut_down(self.node(which)),
-            Step::LoseHome(death) => self.lose_home(death),
+            Step::LosePrimary(death) => self.lose_primary(death),
             Step::ToggleCable(which) => {
                 let node = self.node(which);
                 self.tell(format!(
@@ -170,15 +170,15 @@ impl Life {
     }
 
     fn empty_volume(&mut self) {
-        let home = self.node(Which::Home);
+        let primary = self.node(Which::Primary);
         let rows = VolumeName::new(self.file.rows);
         let now = self.world.now;
 
-        if let Some(data) = self.card(home).places.get_mut(&rows) {
+        if let Some(data) = self.card(primary).places.get_mut(&rows) {
             data.rows.clear();
             data.changed_at = now;
 
-            self.tell(format!("# on node{}: rm -r {rows}/*", home.0));
+            self.tell(format!("# on node{}: rm -r {rows}/*", primary.0));
             self.ledger.tamper_with(&rows, None, now);
             self.excuse_what_is_gone();
         }
@@ -186,13 +186,13 @@ impl Life {
 
     fn compact(&mut self) {
         self.tell("# VACUUM FULL".to_owned());
-        let home = self.node(Which::Home);
+        let primary = self.node(Which::Primary);
         let rows = VolumeName::new(self.file.rows);
         let now = self.world.now;
 
-        let is_writable = self.is_working(home) && self.cards[&home].fault.is_none();
+        let is_writable = self.is_working(primary) && self.cards[&primary].fault.is_none();
         if is_writable
-            && let Some(data) = self.card(home).places.get_mut(&rows)
+            && let Some(data) = self.card(primary).places.get_mut(&rows)
             && data.has_log
         {
             data.changed_at = now;
@@ -229,38 +229,38 @@ impl Life {
     }
 
     /// If the status is quiet about data with `failover: auto`, a standby must really take over.
-    fn lose_home(&mut self, death: Death) {
+    fn lose_primary(&mut self, death: Death) {
         self.heal();
         self.run_for(2 * REPORT_SECONDS);
 
         let rows = VolumeName::new(self.file.rows);
-        let home = self.node(Which::Home);
+        let primary = self.node(Which::Primary);
         let is_promised = self.promises_failover(&rows);
         self.ledger.has_expected_failover |= is_promised;
 
         match death {
-            Death::ReadOnlyDisk => self.break_disk(home, DiskFault::ReadOnly),
-            Death::Shutdown => self.shut_down(home),
+            Death::ReadOnlyDisk => self.break_disk(primary, DiskFault::ReadOnly),
+            Death::Shutdown => self.shut_down(primary),
             Death::HungEngine => {
-                self.tell(format!("# the engine of node{} hangs", home.0));
-                engine::set_hung(&mut self.world, home, true);
+                self.tell(format!("# the engine of node{} hangs", primary.0));
+                engine::set_hung(&mut self.world, primary, true);
             }
             Death::InLongBlackout => {
                 self.tell(format!(
                     "# a long blackout, after which node{} does not boot",
-                    home.0
+                    primary.0
                 ));
                 for node in self.cards.keys() {
                     faults::lose_machine(&mut self.world, *node);
                 }
                 self.run_for(60);
                 faults::power_on(&mut self.world);
-                faults::lose_machine(&mut self.world, home);
+                faults::lose_machine(&mut self.world, primary);
             }
         }
 
         for _ in 0..RECOVERY_ROUNDS {
-            if !is_promised || self.node(Which::Home) != home {
+            if !is_promised || self.node(Which::Primary) != primary {
                 return;
             }
             self.run_for(RECOVERY_ROUND_SECONDS);
@@ -293,7 +293,7 @@ impl Life {
     /// The machine waits for a shorter time than a real one, so that some moves are cut off.
     fn shut_down(&mut self, node: NodeId) {
         self.tell(format!("# node{} is shut down", node.0));
-        self.world.machine_mut(node).agent.home.is_shutting_down = true;
+        self.world.machine_mut(node).agent.primary.is_shutting_down = true;
 
         for _ in 0..self.world.between(1, 8) {
             if !self.world.machine(node).agent.has_handed_over {
@@ -519,7 +519,7 @@ impl Life {
         // These commands name the loss themselves.
         let is_given_up = match words[..] {
             ["volume", "rm", "--node", node, volume] => {
-                let primary = before.home(&VolumeName::new(volume));
+                let primary = before.primary(&VolumeName::new(volume));
                 !decision.risks.is_empty()
                     || primary.is_none_or(|it| node == format!("node{}", it.0))
             }
@@ -556,7 +556,7 @@ impl Life {
         };
 
         let phase = state.volume(&occupied).and_then(|it| it.phase_on(node));
-        if phase != Some(VolumeHolderPhase::Kept) {
+        if phase != Some(VolumeHolderPhase::Present) {
             self.tell(format!("# on node{}: rm -r {occupied}/*", node.0));
             self.card(node).places.remove(&occupied);
         }
@@ -566,7 +566,7 @@ impl Life {
     fn agree_to(&mut self, risks: &[Risk]) {
         if risks
             .iter()
-            .any(|it| matches!(it, Risk::DataGivenUp { .. } | Risk::HomeRemoved { .. }))
+            .any(|it| matches!(it, Risk::DataGivenUp { .. } | Risk::PrimaryRemoved { .. }))
         {
             self.excuse_what_is_gone();
         }
@@ -772,7 +772,7 @@ impl Life {
         self.world.machine_mut(node).stored_tasks.clear();
         *self.card(node) = card;
         for volume in Vec::from_iter(self.cards[&node].places.keys().cloned()) {
-            if self.world.log.state().home(&volume) == Some(node) {
+            if self.world.log.state().primary(&volume) == Some(node) {
                 self.ledger
                     .tamper_with(&volume, self.last_row(node, &volume), self.world.now);
             }
@@ -853,7 +853,7 @@ impl Life {
         let rows = VolumeName::new(self.file.rows);
 
         let found = match which {
-            Which::Home => state.home(&rows),
+            Which::Primary => state.primary(&rows),
             Which::Standby => state.standbys_of(&rows).next().map(|it| it.node),
             Which::Snapshot => state.snapshots_of(&rows).last().map(|it| it.node),
             Which::Number(number) => {

@@ -5,7 +5,7 @@ use crate::checks::Rule;
 use common::NodeId;
 use common::node::Availability;
 use common::task::TaskState;
-use manager_core::state::{State, homes};
+use manager_core::state::{State, primaries};
 
 /// A node that has failed often gets no tasks for five minutes.
 const RETURN_SECONDS_MAX: u64 = 400;
@@ -33,8 +33,8 @@ impl Life {
         // A renamed database may still exist under its old name, whose data counts too.
         state
             .active_services()
-            .flat_map(|it| homes::volumes_of_service(state, it))
-            .all(|it| state.home(&it.name) != Some(node))
+            .flat_map(|it| primaries::volumes_of_service(state, it))
+            .all(|it| state.primary(&it.name) != Some(node))
     }
 }
 

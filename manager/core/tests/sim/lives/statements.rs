@@ -21,7 +21,7 @@ impl Life {
         for change in &decision.changes {
             for (volume, statement) in self.statements_of(before, decision, change) {
                 self.ledger.note(&volume, statement);
-                if let Some(primary) = before.home(&volume).filter(|it| !before.is_up(*it)) {
+                if let Some(primary) = before.primary(&volume).filter(|it| !before.is_up(*it)) {
                     self.abandon_tasks_on(primary);
                 }
             }
@@ -32,7 +32,7 @@ impl Life {
     /// that those still have, or else with their backups.
     pub(super) fn note_restored_cluster(&mut self, restored: &State) {
         for volume in super::file::VOLUMES.map(VolumeName::new) {
-            let primary = restored.home(&volume);
+            let primary = restored.primary(&volume);
             let statement = match primary.map(|it| self.last_row(it, &volume)) {
                 Some(Some(row)) => Statement::GoesBackTo(Some(row)),
                 Some(None) => continue,
@@ -76,13 +76,13 @@ impl Life {
         let Change::Volume(change) = change else {
             return Vec::new();
         };
-        let replaced = if let VolumeChange::SetHome { volume, .. } = change {
+        let replaced = if let VolumeChange::SetPrimary { volume, .. } = change {
             Some(volume)
         } else if let VolumeChange::Remove { volume, nodes }
         | VolumeChange::Forget { volume, nodes } = change
         {
             before
-                .home(volume)
+                .primary(volume)
                 .is_none_or(|it| nodes.contains(&it))
                 .then_some(volume)
         } else {

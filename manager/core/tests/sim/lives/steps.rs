@@ -26,7 +26,7 @@ pub(super) enum Step {
     /// The cluster continues with its state from the last backup.
     RestoreCluster,
     FollowRemedies,
-    /// The home dies, and the other one of two managers continues the cluster and the data.
+    /// The primary dies, and the other one of two managers continues the cluster and the data.
     Recover,
 
     /// Docker Compose runs the database, while skep does not.
@@ -42,8 +42,9 @@ pub(super) enum Step {
     BreakDisk(Which, DiskFault),
     Unplug(Which),
     ShutDown(Which),
-    /// The home of a healthy cluster fails, and stays so until a standby has had time to take over.
-    LoseHome(Death),
+    /// The primary of a healthy cluster fails, and stays so until a standby has had time to take
+    /// over.
+    LosePrimary(Death),
     /// The network cable is pulled, or plugged in again. The node's tasks go on writing.
     ToggleCable(Which),
     Blackout,
@@ -83,7 +84,7 @@ pub(super) enum Death {
 /// A node, by its part at the time of the step. So a step keeps its meaning in a shorter life.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Which {
-    Home,
+    Primary,
     Standby,
     Snapshot,
     Number(u64),
@@ -157,7 +158,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::DeployOtherStack],
         vec![
             skep("stack rm shop"),
-            Step::ComposeUp(Which::Home),
+            Step::ComposeUp(Which::Primary),
             deploy,
             deploy,
         ],
@@ -193,7 +194,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![move_volume],
         vec![move_volume, skep("volume mv --cancel VOLUME")],
         vec![skep("volume failover VOLUME")],
-        vec![skep("volume update --home NODE VOLUME")],
+        vec![skep("volume update --primary NODE VOLUME")],
         vec![
             skep("volume rm --forget VOLUME"),
             skep("volume rm --node NODE VOLUME"),
@@ -208,7 +209,7 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
         vec![Step::BackUp, Step::RestoreCluster, Step::RestoreCluster],
         vec![Step::FollowRemedies],
         vec![Step::EmptyVolume],
-        vec![Step::Compact, Step::ShutDown(Which::Home)],
+        vec![Step::Compact, Step::ShutDown(Which::Primary)],
         vec![Step::Prune(node)],
         vec![Step::SaveImages, Step::OldImage(node), Step::OldImage(node)],
         vec![Step::NewCard(node)],
@@ -222,11 +223,11 @@ fn kinds(random: &mut IdGen) -> Vec<Vec<Step>> {
             Death::Shutdown,
             Death::HungEngine,
         ]
-        .map(Step::LoseHome)
+        .map(Step::LosePrimary)
         .to_vec(),
         vec![Step::Blackout, Step::BlackoutWithOneSurvivor(node)],
         vec![Step::ToggleCable(node)],
-        vec![Step::ToggleCable(Which::Home)],
+        vec![Step::ToggleCable(Which::Primary)],
         vec![Step::Disturb(node)],
     ]
 }
@@ -237,7 +238,7 @@ fn choose<T: Copy>(random: &mut IdGen, choices: &[T]) -> T {
 
 fn which(random: &mut IdGen) -> Which {
     match random.below(6) {
-        0 | 1 => Which::Home,
+        0 | 1 => Which::Primary,
         2 => Which::Standby,
         3 => Which::Snapshot,
         _ => Which::Number(random.below(30)),

@@ -13,8 +13,8 @@ const SECONDS_MAX: u64 = 300;
 /// The web server changes between two images. The lives on hosts have only one.
 pub(super) const DEPLOY_OTHER_IMAGE: &str = "stack deploy, with the other image";
 
-const UPGRADE: Step = Step::Type(DEPLOY_OTHER_IMAGE, Which::Home);
-const ROLL_BACK: Step = Step::Type("stack rollback --with-data shop", Which::Home);
+const UPGRADE: Step = Step::Type(DEPLOY_OTHER_IMAGE, Which::Primary);
+const ROLL_BACK: Step = Step::Type("stack rollback --with-data shop", Which::Primary);
 
 /// Puts upgrades and rollbacks between the steps of a generated life.
 pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
@@ -26,7 +26,7 @@ pub(super) fn add_to(steps: &mut Vec<Step>, seed: u64) {
         steps.retain(|it| !matches!(it, Step::BackUp));
     }
 
-    let skep = |command| Step::Type(command, Which::Home);
+    let skep = |command| Step::Type(command, Which::Primary);
     let choices: [&[Step]; 5] = [
         &[UPGRADE],
         &[UPGRADE],
@@ -63,8 +63,13 @@ impl Life {
 
     fn rows_in_use(&self) -> Vec<u32> {
         let volume = VolumeName::new(self.file.rows);
-        let home = self.world.log.state().home(&volume).expect("it has a home");
-        self.cards[&home].places[&volume].rows.clone()
+        let primary = self
+            .world
+            .log
+            .state()
+            .primary(&volume)
+            .expect("it has a primary");
+        self.cards[&primary].places[&volume].rows.clone()
     }
 
     /// A migration counts too.

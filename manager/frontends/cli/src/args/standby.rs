@@ -20,7 +20,7 @@ pub(crate) struct StandbyFlags {
     /// Who decides that a standby takes over: manual (default) or auto
     #[arg(long, value_name = "MODE", value_parser = choice(FailoverMode::VALUES))]
     failover: Option<FailoverMode>,
-    /// Time for which the home must be down before an automatic failover (default 2m)
+    /// Time for which the primary must be down before an automatic failover (default 2m)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     failover_after: Option<Duration>,
     /// No automatic failover loses the changes of more than this time (default: the time between

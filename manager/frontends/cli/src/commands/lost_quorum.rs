@@ -215,7 +215,7 @@ fn risks(other_managers: &[String]) -> Vec<String> {
     risks
 }
 
-/// Returns one volume of each group that services need, and whose home is down.
+/// Returns one volume of each group that services need, and whose primary is down.
 async fn find_stranded(client: &Client) -> Result<Vec<VolumeView>, CliError> {
     wait_for_nodes(client).await?;
 
@@ -226,7 +226,7 @@ async fn find_stranded(client: &Client) -> Result<Vec<VolumeView>, CliError> {
 
         let mut stranded: Vec<VolumeView> = Vec::new();
         for volume in volumes {
-            let is_lost = volume.is_home_down();
+            let is_lost = volume.is_primary_down();
             let is_listed = stranded.iter().any(|it| it.group.contains(&volume.name));
             if is_lost && !is_listed && !volume.services.is_empty() {
                 stranded.push(volume);

@@ -76,7 +76,7 @@ Examples:
   skep volume update --standby 1 shop_data
   skep volume update --standby-every 10s --failover auto shop_data
   skep volume update --standby 1 --default     # all data of the cluster, also future data
-  skep volume update --home rasp3 /srv/photos  # after you have moved the disk")]
+  skep volume update --primary rasp3 /srv/photos  # after you have moved the disk")]
     Update(Update),
     /// Remove volumes with their data, standbys and snapshots, unless a service uses them
     #[command(alias = "remove")]
@@ -127,10 +127,10 @@ pub(super) struct Create {
 pub(super) struct Update {
     /// Node on which the tasks that mount the volume run from now on; this copies no data
     #[arg(long, value_name = "NODE", conflicts_with_all = ["StandbyFlags", "default"])]
-    home: Option<String>,
+    primary: Option<String>,
     /// Accept that an automatic failover has lost the last writes, so that `skep status` no longer
     /// reports it; this changes no data
-    #[arg(long, conflicts_with_all = ["StandbyFlags", "default", "home"])]
+    #[arg(long, conflicts_with_all = ["StandbyFlags", "default", "primary"])]
     accept_loss: bool,
     #[command(flatten)]
     standby: StandbyFlags,
@@ -252,10 +252,10 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     }
     let volume = given.name.as_deref();
 
-    if let (Some(home), Some(volume)) = (&given.home, volume) {
-        let command = Command::SetVolumeHome {
+    if let (Some(primary), Some(volume)) = (&given.primary, volume) {
+        let command = Command::SetVolumePrimary {
             volume: volume.to_owned(),
-            node: home.clone(),
+            node: primary.clone(),
         };
         given.confirm.execute(client, &command).await?;
         return out::line(volume);
@@ -274,7 +274,7 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     let update = given.standby.update();
     if update.is_none() && !given.standby.is_reset {
         return Err(CliError::usage(
-            "nothing to change: give --home, or a flag such as --standby",
+            "nothing to change: give --primary, or a flag such as --standby",
         ));
     }
     let command = Command::SetStandbyPolicy {

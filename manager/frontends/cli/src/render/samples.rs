@@ -308,7 +308,7 @@ pub(crate) fn task(id: u64, slot: u32, state: TaskState, since: u64) -> TaskView
         created: at(since),
         failure: None,
         remark: String::new(),
-        home: String::new(),
+        primary: String::new(),
     }
 }
 

@@ -386,7 +386,7 @@ mod tests {
             .insert("com.docker.stack.image".to_owned(), "web:2".to_owned());
         let data = VolumeLocation {
             volume: "volume data".to_owned(),
-            home: "rasp11".to_owned(),
+            primary: "rasp11".to_owned(),
             explanation: "on rasp11".to_owned(),
         };
         let task = ReplacedTask {

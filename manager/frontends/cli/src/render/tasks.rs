@@ -90,12 +90,12 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
         }),
         ("", "Error", &|it| quoted(&it.task.remark, width).into()),
         ("PORTS", "Ports", &|it| host_ports(it.task).into()),
-        ("HOME", "Home", &|it| it.task.home.as_str().into()),
+        ("PRIMARY", "Primary", &|it| it.task.primary.as_str().into()),
     ];
 
     let mut list = List::new(&rows, columns);
-    if tasks.iter().all(|it| it.home.is_empty()) {
-        list.hide("HOME");
+    if tasks.iter().all(|it| it.primary.is_empty()) {
+        list.hide("PRIMARY");
     }
     list
 }
@@ -109,7 +109,10 @@ pub(crate) fn for_terminal(mut list: List, tasks: &[TaskView], columns: usize) -
 
     list.hide("ERROR");
     let table = list
-        .narrowed(&["PORTS", "DESIRED STATE", "IMAGE", "ID", "HOME"], columns)
+        .narrowed(
+            &["PORTS", "DESIRED STATE", "IMAGE", "ID", "PRIMARY"],
+            columns,
+        )
         .table();
 
     // The first line is the header, which has no remark.

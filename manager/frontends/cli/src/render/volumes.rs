@@ -36,7 +36,7 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
     let columns: &[Column<'_, VolumeView>] = &[
         ("DRIVER", "Driver", &|it| volume_driver(it).into()),
         ("VOLUME NAME", "Name", &|it| it.name.as_str().into()),
-        ("HOME", "Home", &|it| summary::home(it).into()),
+        ("PRIMARY", "Primary", &|it| summary::primary(it).into()),
         ("STANDBY", "Standby", &|it| summary::standbys(it).into()),
         (failover_heading, "Failover", &|it| failover(it).into()),
         (backup_heading, "LastBackup", &|it| {
@@ -47,7 +47,7 @@ pub(crate) fn list(volumes: &[VolumeView]) -> List {
             summary::other_copies(it).into()
         }),
         ("", "Nodes", &|it| summary::nodes(it).into()),
-        ("", "HomeReason", &|it| it.home_reason.as_str().into()),
+        ("", "PrimaryReason", &|it| it.primary_reason.as_str().into()),
         ("SERVICES", "", &|it| it.services.join(", ").into()),
         ("", "Services", &|it| it.services.join(",").into()),
         ("", "Scope", &|_| VOLUME_SCOPE.into()),
@@ -73,11 +73,11 @@ fn size(volume: &VolumeView) -> String {
     summary::size(volume).unwrap_or_else(|| "N/A".to_owned())
 }
 
-pub(crate) fn home(volume: &VolumeView) -> Option<NodeId> {
-    volume.home().map(|it| it.node)
+pub(crate) fn primary(volume: &VolumeView) -> Option<NodeId> {
+    volume.primary().map(|it| it.node)
 }
 
-/// Returns `None` unless the volume is changing its home.
+/// Returns `None` unless the volume is changing its primary.
 pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
     let is_moving = |it: &&CopyView| {
         matches!(
@@ -96,10 +96,10 @@ pub(crate) fn move_line(volume: &VolumeView) -> Option<Line> {
     Some(Line::new(text, copy.activity.clone()))
 }
 
-/// Says where the volume is now, and what has become of its copy on the `former` home.
+/// Says where the volume is now, and what has become of its copy on the `former` primary.
 pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
     let name = &volume.name;
-    let mut text = format!("{name} is on {} now.", summary::home(volume));
+    let mut text = format!("{name} is on {} now.", summary::primary(volume));
 
     if former.is_some() && !volume.snapshots.is_empty() {
         text += " Its previous files are kept as a snapshot: see `skep snapshot ls`.";
@@ -108,15 +108,15 @@ pub(crate) fn moved(volume: &VolumeView, former: Option<NodeId>) -> String {
 }
 
 pub(crate) fn restored(volume: &VolumeView) -> String {
-    let home = summary::home(volume);
-    format!("{} is restored on {home}.", volume.name)
+    let primary = summary::primary(volume);
+    format!("{} is restored on {primary}.", volume.name)
 }
 
 pub(crate) fn not_moved(volume: &VolumeView) -> String {
-    let home = summary::home(volume);
+    let primary = summary::primary(volume);
     match volume.move_failure.as_str() {
-        "" => format!("{} stays on {home}: skep cannot copy it", volume.name),
-        failure => format!("{} stays on {home}: {failure}", volume.name),
+        "" => format!("{} stays on {primary}: skep cannot copy it", volume.name),
+        failure => format!("{} stays on {primary}: {failure}", volume.name),
     }
 }
 
@@ -124,7 +124,7 @@ pub(super) fn locations_as_json(locations: &[VolumeLocation]) -> Value {
     let location = |location: &VolumeLocation| {
         json!({
             "Volume": location.volume,
-            "Home": location.home,
+            "Primary": location.primary,
             "Explanation": location.explanation,
         })
     };
@@ -177,7 +177,7 @@ mod tests {
             labels: [("keep".to_owned(), "yes".to_owned())].into(),
             created: since,
             holders,
-            home_reason: "where its first task was placed".to_owned(),
+            primary_reason: "where its first task was placed".to_owned(),
             services: vec!["shop_db".to_owned()],
             ..VolumeView::default()
         };
@@ -188,21 +188,27 @@ mod tests {
                     1,
                     "rasp11",
                     HolderState::Present,
-                    HolderRole::Home,
+                    HolderRole::Primary,
                     Down,
                 )],
             ),
             volume(
                 "shop_cache",
                 vec![
-                    holder(2, "rasp12", HolderState::Lost, HolderRole::Home, Up),
+                    holder(2, "rasp12", HolderState::Lost, HolderRole::Primary, Up),
                     holder(3, "rasp13", HolderState::Leaving, HolderRole::Other, Up),
                 ],
             ),
             volume(
                 "/srv/shop",
                 vec![
-                    holder(4, "rasp14", HolderState::Present, HolderRole::Home, Removed),
+                    holder(
+                        4,
+                        "rasp14",
+                        HolderState::Present,
+                        HolderRole::Primary,
+                        Removed,
+                    ),
                     holder(1, "rasp11", HolderState::Present, HolderRole::Other, Up),
                 ],
             ),
@@ -212,18 +218,18 @@ mod tests {
     #[test]
     fn ls_and_inspect() {
         expect![[r#"
-            DRIVER    VOLUME NAME   HOME            STANDBY   OTHER COPIES        SERVICES
+            DRIVER    VOLUME NAME   PRIMARY         STANDBY   OTHER COPIES        SERVICES
             local     shop_data     rasp11 (down)                                 shop_db
             local     shop_cache    rasp12 (lost)             rasp13 (removing)   shop_db
         "#]]
         .assert_eq(&list(&sample()[..2]).table());
         expect![[r#"
-            DRIVER    VOLUME NAME   HOME                         STANDBY   OTHER COPIES   SERVICES
+            DRIVER    VOLUME NAME   PRIMARY                      STANDBY   OTHER COPIES   SERVICES
             bind      /srv/shop     rasp14 (on a removed node)             rasp11         shop_db
         "#]]
         .assert_eq(&list(&sample()[2..]).table());
         expect![[r#"
-            {"Copies":"","Driver":"local","Failover":"","Home":"rasp11 (down)","HomeReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
+            {"Copies":"","Driver":"local","Failover":"","Primary":"rasp11 (down)","PrimaryReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
@@ -236,14 +242,14 @@ mod tests {
                     "Name": "shop_data",
                     "Options": {},
                     "Scope": "local",
-                    "HomeReason": "where its first task was placed",
+                    "PrimaryReason": "where its first task was placed",
                     "Holders": [
                         {
                             "NodeID": "0000000000001",
                             "Node": "rasp11",
                             "CreatedAt": "1970-01-01T00:00:01.000Z",
                             "State": "present",
-                            "Home": true,
+                            "Primary": true,
                             "NodeDown": true,
                             "NodeRemoved": false
                         }

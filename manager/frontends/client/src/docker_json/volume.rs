@@ -23,7 +23,7 @@ pub fn volume(volume: &VolumeView) -> Object {
         ("Name", &volume.name),
         ("Options", &Some(volume.options.clone())),
         ("Scope", &VOLUME_SCOPE),
-        ("HomeReason", &volume.home_reason),
+        ("PrimaryReason", &volume.primary_reason),
         ("Holders", &Some(holders)),
         ("Services", &Some(volume.services.clone())),
         ("Group", &volume.group),
@@ -77,7 +77,7 @@ fn holder(holder: &HolderView) -> Object {
         ("Node", &holder.node_name),
         ("CreatedAt", &rfc3339(holder.since.wall)),
         ("State", &holder_state(holder)),
-        ("Home", &Some(holder.is_home())),
+        ("Primary", &Some(holder.is_primary())),
         ("NodeDown", &Some(!holder.presence.is_up())),
         (
             "NodeRemoved",

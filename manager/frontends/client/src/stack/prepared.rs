@@ -165,8 +165,8 @@ impl Client {
         let mut paths_with_data = Vec::new();
         if compose::spec::has_relative_paths(loaded) {
             let volumes = self.volumes(&[]).await?.into_iter();
-            let with_home = volumes.filter(|it| !it.home_reason.is_empty());
-            paths_with_data.extend(with_home.map(|it| it.name));
+            let with_primary = volumes.filter(|it| !it.primary_reason.is_empty());
+            paths_with_data.extend(with_primary.map(|it| it.name));
         }
 
         let surroundings = Surroundings {
@@ -322,7 +322,7 @@ impl PreparedStack {
                 .filter(|it| it.is_notable && it.service == service.name);
             let locations = remarks.map(|it| VolumeLocation {
                 volume: it.path.clone(),
-                home: String::new(),
+                primary: String::new(),
                 explanation: it.text.clone(),
             });
             service.volumes.splice(..0, locations);

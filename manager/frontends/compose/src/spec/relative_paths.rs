@@ -33,7 +33,7 @@ pub struct Surroundings<'a> {
     pub node: Option<NodeId>,
     /// All services of the cluster.
     pub services: &'a [ServiceSpec],
-    /// The paths of the bind mounts that have a home.
+    /// The paths of the bind mounts that have a primary.
     pub paths_with_data: &'a [String],
     /// Reads a path on this machine, if it has at most that many bytes.
     pub read: fn(&Path, usize) -> Result<FileTree, Unsendable>,
@@ -248,8 +248,8 @@ impl<'a> RelativePaths<'a> {
         let was_read_on_node = self
             .previous_mount(relative)
             .is_some_and(|it| it.access == Access::ReadOnly);
-        let has_home = self.surroundings.paths_with_data.contains(&bind.path);
-        if (was_read_on_node || has_home) && self.node.is_some() {
+        let has_primary = self.surroundings.paths_with_data.contains(&bind.path);
+        if (was_read_on_node || has_primary) && self.node.is_some() {
             return Err(NotSent::AsBefore);
         }
         if self.is_private(&bind.path) {

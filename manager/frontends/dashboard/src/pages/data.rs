@@ -1,4 +1,4 @@
-//! Where the data is: each volume's home, its standbys, its snapshots and its backups.
+//! Where the data is: each volume's primary, its standbys, its snapshots and its backups.
 
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
@@ -11,7 +11,7 @@ use common::status::backup::BackupStatus;
 use common::status::volume::{CopyHealth, CopyView, VolumeAction, VolumeView};
 use maud::{Markup, html};
 
-const HEADS: [&str; 6] = ["Volume", "Home", "Standby", "~Backup", "~Size>", ""];
+const HEADS: [&str; 6] = ["Volume", "Primary", "Standby", "~Backup", "~Size>", ""];
 
 pub(super) async fn sections(session: &Session) -> Sections {
     let client = &session.client;
@@ -53,7 +53,7 @@ pub(super) fn of_services(session: &Session, volumes: &[VolumeView]) -> Markup {
 }
 
 fn table(session: &Session, volumes: &[VolumeView]) -> Option<Markup> {
-    let volumes: Vec<&VolumeView> = volumes.iter().filter(|it| it.home().is_some()).collect();
+    let volumes: Vec<&VolumeView> = volumes.iter().filter(|it| it.primary().is_some()).collect();
     if volumes.is_empty() {
         return None;
     }
@@ -75,7 +75,7 @@ fn row(session: &Session, volume: &VolumeView) -> Markup {
                 p.name { (volume.name) }
                 p.muted.text { (widgets::links("services", &volume.services)) }
             }
-            td.bad[volume.is_home_down()] { (summary::home(volume)) }
+            td.bad[volume.is_primary_down()] { (summary::primary(volume)) }
             td {
                 @if volume.copies.is_empty() { span.muted { "no standby" } }
                 @else {
@@ -110,12 +110,13 @@ fn button(volume: &VolumeView) -> Option<Button> {
 
 fn move_button(name: &str, nodes: &[String]) -> Button {
     let choice = html! {
-        select name="value" aria-label="New home" {
+        select name="value" aria-label="New primary" {
             @for it in nodes { option value=(it) { "to " (it) } }
         }
     };
 
-    let question = format!("Move {name}? Its tasks stop for a moment, and start at the new home.");
+    let question =
+        format!("Move {name}? Its tasks stop for a moment, and start at the new primary.");
     Button::new(Action::MoveVolume, name, "Move")
         .inputs(choice)
         .question(question)

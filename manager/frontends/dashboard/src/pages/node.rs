@@ -27,7 +27,7 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         client.volumes(&[])
     )?;
     let node = nodes.value.first().ok_or(PageError::NoSuchPage)?;
-    volumes.retain(|it| it.home().is_some_and(|home| home.node == node.id));
+    volumes.retain(|it| it.primary().is_some_and(|primary| primary.node == node.id));
 
     // The effects have the remedies, such as the failover of the node's data.
     let this_node = Subject::Node(name.clone());
@@ -85,7 +85,7 @@ fn head(node: &NodeView) -> Markup {
 fn maintenance(session: &Session, node: &NodeView, all: &[TaskView]) -> Markup {
     let name = &node.name;
     let current = all.iter().filter(|it| tasks::is_current(it));
-    let (tied, free): (Vec<_>, Vec<_>) = current.partition(|it| !it.home.is_empty());
+    let (tied, free): (Vec<_>, Vec<_>) = current.partition(|it| !it.primary.is_empty());
     let moving = free
         .iter()
         .filter(|it| matches!(it.slot, Slot::Replica(_)))
@@ -104,7 +104,7 @@ fn maintenance(session: &Session, node: &NodeView, all: &[TaskView]) -> Markup {
                     p { "A drain moves " (counted(moving, "task")) " to other nodes." }
                     @for task in &tied {
                         p {
-                            b { (tasks::name(task)) } " would stop: it is tied to " (task.home) "."
+                            b { (tasks::name(task)) } " would stop: it is tied to " (task.primary) "."
                         }
                     }
                     div.actions {

@@ -107,7 +107,7 @@ pub(super) fn read(
             session,
             writers: commands::read_writers(list),
         },
-        Of::Home(report) => Input::Home {
+        Of::Primary(report) => Input::Primary {
             session,
             report: report.try_into()?,
         },

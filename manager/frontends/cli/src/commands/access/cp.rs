@@ -149,7 +149,7 @@ async fn find_volume(
     let chosen = match node {
         Some(node) => holders.iter().find(|it| it.node_name == node),
         None if holders.len() == 1 => holders.first(),
-        None => holders.iter().find(|it| it.is_home()),
+        None => holders.iter().find(|it| it.is_primary()),
     };
 
     let Some(holder) = chosen else {

@@ -55,7 +55,7 @@ pub(super) async fn remove(
 
 /// Once the stack is gone, Docker Compose would start without the data on a former primary.
 fn warning_for_moved_data(volume: &VolumeView) -> Option<String> {
-    let primary = &volume.home()?.node_name;
+    let primary = &volume.primary()?.node_name;
     let is_left_behind = |it: &&SnapshotView| {
         it.kind == SnapshotKind::FormerPrimary.as_str() && it.node_name != *primary
     };

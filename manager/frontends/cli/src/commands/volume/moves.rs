@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 #[derive(Debug, Args)]
 pub(in crate::commands) struct Move {
-    /// End the move, failover or restore that is under way; the volume keeps its home
+    /// End the move, failover or restore that is under way; the volume keeps its primary
     #[arg(long, conflicts_with = "node")]
     cancel: bool,
     #[command(flatten)]
@@ -29,7 +29,7 @@ pub(in crate::commands) struct Move {
     waiting: WaitFlags,
     /// Name of the volume, or path of the bind mount, as listed by `skep volume ls`
     volume: String,
-    /// Name, ID or ID prefix of the new home, or `self`
+    /// Name, ID or ID prefix of the new primary, or `self`
     #[arg(required_unless_present = "cancel")]
     node: Option<String>,
 }
@@ -80,7 +80,11 @@ pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliE
 
     let before = client.volumes(std::slice::from_ref(volume)).await?;
     let nodes = client.nodes(std::slice::from_ref(node)).await?.value;
-    let is_there = |it: &VolumeView| nodes.iter().any(|node| volumes::home(it) == Some(node.id));
+    let is_there = |it: &VolumeView| {
+        nodes
+            .iter()
+            .any(|node| volumes::primary(it) == Some(node.id))
+    };
     if before.iter().all(is_there) {
         return out::line(&format!("{volume} is on {node} already"));
     }
@@ -166,7 +170,9 @@ pub(in crate::commands) async fn empty_node(
     let nodes = client.nodes(&[node.to_owned()]).await?.value;
     let mut before = client.volumes(&[]).await?;
     before.retain(|volume| {
-        let is_there = nodes.iter().any(|it| volumes::home(volume) == Some(it.id));
+        let is_there = nodes
+            .iter()
+            .any(|it| volumes::primary(volume) == Some(it.id));
         is_there && !volume.services.is_empty()
     });
 
@@ -181,7 +187,7 @@ pub(in crate::commands) async fn empty_node(
     Ok(follow(client, &before, waiting).await?.is_some())
 }
 
-/// Waits until the volumes have new homes, and their services run there.
+/// Waits until the volumes have new primaries, and their services run there.
 pub(in crate::commands) async fn follow_with_services(
     client: &Client,
     before: Vec<VolumeView>,
@@ -229,7 +235,7 @@ async fn wait_for_services(
     waiting.wait(client, &target).await
 }
 
-/// Shows the progress until each of the volumes has left the home that it had `before`. Returns
+/// Shows the progress until each of the volumes has left the primary that it had `before`. Returns
 /// them as they are then, or `None` if the user does not wait for that.
 async fn follow(
     client: &Client,
@@ -241,14 +247,14 @@ async fn follow(
         return Ok(None);
     };
 
-    let homes: BTreeMap<&str, _> = before
+    let primaries: BTreeMap<&str, _> = before
         .iter()
-        .map(|it| (it.name.as_str(), volumes::home(it)))
+        .map(|it| (it.name.as_str(), volumes::primary(it)))
         .collect();
     let mut failure = None;
     for volume in &after {
-        let former = homes.get(volume.name.as_str()).copied().flatten();
-        if volumes::home(volume) == former {
+        let former = primaries.get(volume.name.as_str()).copied().flatten();
+        if volumes::primary(volume) == former {
             failure = Some(CliError::Failed(volumes::not_moved(volume)));
         } else {
             out::line(&volumes::moved(volume, former))?;
@@ -302,10 +308,10 @@ async fn wait_for_end(
         match client.current_volumes(names).await {
             Ok(Some(found)) => {
                 let lines: Vec<Line> = found.iter().filter_map(volumes::move_line).collect();
-                // A volume that was forgotten shows no progress, and gets its home at the end.
-                let awaits_home =
-                    |it: &VolumeView| volumes::home(it).is_none() && it.move_failure.is_empty();
-                if lines.is_empty() && !found.iter().any(awaits_home) {
+                // A volume that was forgotten shows no progress, and gets its primary at the end.
+                let awaits_primary =
+                    |it: &VolumeView| volumes::primary(it).is_none() && it.move_failure.is_empty();
+                if lines.is_empty() && !found.iter().any(awaits_primary) {
                     return Ok(found);
                 }
                 screen.show(&lines)?;

@@ -110,9 +110,9 @@ fn an_address_that_is_not_delivered_is_a_problem_everywhere() {
 #[test]
 fn only_a_standby_that_can_take_over_is_offered() {
     for (state, is_offered) in [
-        ("the home is down", true),
-        ("the home is down, and the standby incomplete", false),
-        ("the home and the standby are down", false),
+        ("the primary is down", true),
+        ("the primary is down, and the standby incomplete", false),
+        ("the primary and the standby are down", false),
     ] {
         let shown = shown(state, Role::Admin);
 
@@ -129,7 +129,7 @@ fn only_a_standby_that_can_take_over_is_offered() {
 
 #[test]
 fn a_dead_node_has_one_button_with_its_cost_but_not_for_a_viewer() {
-    let state = "the home of two volumes is down";
+    let state = "the primary of two volumes is down";
 
     let cards = shown(state, Role::Admin).cards;
     assert_eq!(cards.matches("[Use ").count(), 1, "{cards}");

@@ -1,4 +1,4 @@
-//! Chooses the home of volumes that have none yet.
+//! Chooses the primary of volumes that have none yet.
 //!
 //! This placement is permanent, and it also decides where all services run that share the volumes.
 //! So existing data comes first, then the needs of that whole group, and then the node on which the
@@ -9,7 +9,7 @@ use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use crate::planner::scheduler::candidate::Candidate;
 use crate::planner::scheduler::filter;
-use crate::state::homes::{self, FIRST_SLOT, TaskVolume, Tie};
+use crate::state::primaries::{self, FIRST_SLOT, TaskVolume, Tie};
 use common::NodeId;
 use common::node::resources::Resources;
 use common::node::{Node, NodeState};
@@ -18,7 +18,7 @@ use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A service, and the volumes whose home it needs.
+/// A service, and the volumes whose primary it needs.
 struct Member<'a> {
     service: &'a Service,
     volumes: Vec<VolumeName>,
@@ -27,20 +27,20 @@ struct Member<'a> {
 pub(super) fn annotate(
     draft: &mut Draft<'_>,
     data: &TaskData<'_>,
-    homeless: &[(&Service, VolumeName)],
+    unplaced: &[(&Service, VolumeName)],
     candidates: &mut [Candidate],
 ) {
     let others = other_members(draft, data);
 
     let of_others = others.iter().flat_map(|it| &it.volumes);
-    for name in homeless.iter().map(|(_, name)| name).chain(of_others) {
-        if draft.home(name).is_none() {
+    for name in unplaced.iter().map(|(_, name)| name).chain(of_others) {
+        if draft.primary(name).is_none() {
             let wait = reports_wait(draft, name);
             await_reports(draft, data, name, wait, candidates);
         }
     }
 
-    for (service, name) in homeless {
+    for (service, name) in unplaced {
         require_existing(draft, service, name, candidates);
     }
     for member in &others {
@@ -114,7 +114,7 @@ fn require_existing(
     refuse(candidates, &elsewhere, |node| !holders.contains(&node));
 }
 
-/// Returns the nodes that are up and have data for a volume without a home.
+/// Returns the nodes that are up and have data for a volume without a primary.
 fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeSet<NodeId> {
     // A path such as `/data` may hold anything on a node that the user has excluded.
     let is_named = name.kind() == VolumeKind::Named;
@@ -127,7 +127,7 @@ fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeS
 
     let has_data = |node: &NodeId| match draft.volume_state(*node, name) {
         Some(_) => has_content(draft, name, *node),
-        None => draft.state.phase_on(name, *node) == Some(VolumeHolderPhase::Kept),
+        None => draft.state.phase_on(name, *node) == Some(VolumeHolderPhase::Present),
     };
     up.filter(has_data).collect()
 }
@@ -136,7 +136,7 @@ fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeS
 fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> {
     let state = draft.state;
     let member = |service, volumes: &[TaskVolume<'_>]| {
-        let tied = volumes.iter().filter(|it| it.tie == Tie::Home);
+        let tied = volumes.iter().filter(|it| it.tie == Tie::Primary);
         Member {
             service,
             volumes: tied.map(|it| it.name.clone()).collect(),
@@ -148,7 +148,7 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
         if service.id == data.group.service.id {
             continue;
         }
-        let volumes = homes::volumes(state, service, &service.spec.task, FIRST_SLOT);
+        let volumes = primaries::volumes(state, service, &service.spec.task, FIRST_SLOT);
         if !volumes.is_empty() || state.sharing_network(service).count() > 1 {
             outside.push(member(&**service, &volumes));
         }
@@ -170,7 +170,7 @@ fn other_members<'a>(draft: &Draft<'a>, data: &TaskData<'a>) -> Vec<Member<'a>> 
 }
 
 fn share_data(one: &Member<'_>, other: &Member<'_>) -> bool {
-    let is_same = |a, b| homes::is_same_data((one.service, a), (other.service, b));
+    let is_same = |a, b| primaries::is_same_data((one.service, a), (other.service, b));
     one.volumes
         .iter()
         .any(|a| other.volumes.iter().any(|b| is_same(a, b)))
@@ -184,8 +184,8 @@ fn suit_volumes(
     candidates: &mut [Candidate],
 ) {
     for name in &member.volumes {
-        let nodes = match draft.home(name) {
-            Some(home) => BTreeSet::from([home]),
+        let nodes = match draft.primary(name) {
+            Some(primary) => BTreeSet::from([primary]),
             None => nodes_with(draft, member.service, name),
         };
         narrow(draft, data, member, candidates, |it| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tests::cluster::{
     WAIT_LIMIT, boot, form, ready, rows, running, skep, status, tasks, text, token, wait_running,
 };
-use tests::counters::{self, FILE, SHARED, STACK, WITH_HOME};
+use tests::counters::{self, FILE, SHARED, STACK, WITH_PRIMARY};
 use tests::hosts::{Host, Lab};
 use tests::images::testbox;
 
@@ -20,7 +20,7 @@ fn deploy(host: &Host, revision: u32) -> String {
 /// Waits until all counters run. None of them may have started empty, or beside another one.
 #[track_caller]
 fn counters_run(lab: &Lab) -> Vec<usize> {
-    for (service, replicas) in WITH_HOME.into_iter().chain([(SHARED, 1)]) {
+    for (service, replicas) in WITH_PRIMARY.into_iter().chain([(SHARED, 1)]) {
         wait_running(lab, lab.host(1), service, replicas);
     }
     counters::starts(lab).expect("the data is intact")
@@ -55,15 +55,15 @@ fn cluster_with_counters(name: &str) -> Lab {
         .ok();
     }
 
-    assert_eq!(volume(&lab, "/var/lib/counter", "Home"), "rasp3");
-    assert_eq!(volume(&lab, "/root/counter", "Home"), "rasp2");
+    assert_eq!(volume(&lab, "/var/lib/counter", "Primary"), "rasp3");
+    assert_eq!(volume(&lab, "/root/counter", "Primary"), "rasp2");
     lab
 }
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_failure_of_a_node_separates_a_task_from_its_data() {
-    let lab = cluster_with_counters("home-faults");
+    let lab = cluster_with_counters("primary-faults");
     let manager = lab.host(1);
     let first = counters_run(&lab);
 
@@ -90,7 +90,7 @@ fn no_failure_of_a_node_separates_a_task_from_its_data() {
     );
     skep(&lab, "node rm --yes rasp3").ok();
     assert_eq!(
-        volume(&lab, "data_rows", "Home"),
+        volume(&lab, "data_rows", "Primary"),
         "rasp3 (on a removed node)"
     );
     lab.wait_for("`why` names the removed node", WAIT_LIMIT, || {
@@ -112,7 +112,7 @@ fn no_failure_of_a_node_separates_a_task_from_its_data() {
             .is_ok()
     });
     lab.wait_for("its data is recognized", WAIT_LIMIT, || {
-        volume(&lab, "data_rows", "Home") == "rasp3"
+        volume(&lab, "data_rows", "Primary") == "rasp3"
     });
     lab.wait_for("the counter continues", WAIT_LIMIT, || {
         counters_run(&lab)[0] == first[0] + 1
@@ -122,11 +122,11 @@ fn no_failure_of_a_node_separates_a_task_from_its_data() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn no_command_separates_a_task_from_its_data() {
-    let lab = cluster_with_counters("home-commands");
+    let lab = cluster_with_counters("primary-commands");
     let manager = lab.host(1);
     let first = counters_run(&lab);
     assert_eq!(
-        text(&running(manager, "data_named")[0], "Home"),
+        text(&running(manager, "data_named")[0], "Primary"),
         "rasp3 (volume data_rows)"
     );
 
@@ -180,9 +180,9 @@ fn no_command_separates_a_task_from_its_data() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn existing_files_attract_a_task_and_the_volume_of_an_image_gets_a_home() {
+fn existing_files_attract_a_task_and_the_volume_of_an_image_gets_a_primary() {
     let lab = Lab::with_image(
-        "home-first",
+        "primary-first",
         2,
         &testbox("box:1").volume("/cache").archive(),
     );

@@ -1,4 +1,4 @@
-//! Homes: which mounts tie a task to a node, and what a user must confirm.
+//! Primaries: which mounts tie a task to a node, and what a user must confirm.
 
 use crate::world::{after, check, last_output, play};
 use expect_test::expect;
@@ -136,7 +136,7 @@ fn a_task_waits_for_a_disk_that_is_not_mounted() {
             --
             --
             db.1 new
-            db.1 waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? `skep why` shows how else to go on), 1 not the home of bind mount /mnt/usb/db (it is on a)
+            db.1 waits: no suitable node: 1 missing bind mount /mnt/usb/db (is its disk mounted? `skep why` shows how else to go on), 1 not the primary of bind mount /mnt/usb/db (it is on a)
             --
             db.1 on a placed
         "#]],
@@ -202,8 +202,8 @@ fn services_that_constraints_keep_apart_have_a_directory_each() {
             --
             asks: third would start with a directory of its own on another node, not with the data in bind mount /data on a
             --
-            /data: home on a
-            standby:/data: home on b
+            /data: primary on a
+            standby:/data: primary on b
         "#]],
     );
 }
@@ -427,7 +427,7 @@ fn each_slot_keeps_its_own_volume() {
             asks: db.2 would not run: volume shard-2 is on b, and a drained node runs no tasks (`--move-volumes` takes the data along)
             --
             db.2 new
-            db.2 waits: no suitable node: 1 draining, 1 not the home of volume shard-2 (it is on b)
+            db.2 waits: no suitable node: 1 draining, 1 not the primary of volume shard-2 (it is on b)
         "#]],
     );
 }
@@ -462,23 +462,23 @@ fn a_machine_that_joins_again_gets_its_data_recognized() {
             db.1 new
             db.1 orphaned
             db.1 shutdown
-            db.1 waits: no suitable node: 1 not the home of bind mount /srv/db (it is on a removed node, a)
+            db.1 waits: no suitable node: 1 not the primary of bind mount /srv/db (it is on a removed node, a)
             --
-            /srv/db: home on a, removed
+            /srv/db: primary on a, removed
             --
-            db.1 waits: no suitable node: 3 not the home of bind mount /srv/db (it is on a removed node, a)
+            db.1 waits: no suitable node: 3 not the primary of bind mount /srv/db (it is on a removed node, a)
             next plan in 599999 ms
             --
             a-2 has returned
             db.1 on a-2 placed
             --
-            /srv/db: home on a-2
+            /srv/db: primary on a-2
         "#]],
     );
 }
 
 #[test]
-fn removing_a_node_names_its_copy_of_a_volume_without_a_home() {
+fn removing_a_node_names_its_copy_of_a_volume_without_a_primary() {
     check(
         "node a
          node b
@@ -486,7 +486,7 @@ fn removing_a_node_names_its_copy_of_a_volume_without_a_home() {
          settle
          remove db
          settle
-         set-home /srv/db b
+         set-primary /srv/db b
          remove-volume /srv/db b
          down a
          asks remove-node a",
@@ -534,7 +534,7 @@ fn a_task_does_not_start_beside_one_that_is_still_stopping() {
 }
 
 #[test]
-fn only_a_command_changes_a_home() {
+fn only_a_command_changes_a_primary() {
     check(
         "node a
          node b
@@ -542,10 +542,10 @@ fn only_a_command_changes_a_home() {
          settle
          asks update db constraint=node.hostname==b
          plan
-         set-home data b
+         set-primary data b
          scale db 0
          settle
-         asks set-home data b
+         asks set-primary data b
          scale db 1
          settle
          copies",
@@ -556,7 +556,7 @@ fn only_a_command_changes_a_home() {
             asks: db.1 would not run: volume data is on a, which does not match node.hostname==b
             --
             db.1 prepared
-            db.1 waits: no suitable node: 1 not matching node.hostname==b, 1 not the home of volume data (it is on a)
+            db.1 waits: no suitable node: 1 not matching node.hostname==b, 1 not the primary of volume data (it is on a)
             next plan in 599999 ms
             --
             refuses: db.1 uses data on a: stop its service first, or move the data with `skep volume mv`
@@ -573,7 +573,7 @@ fn only_a_command_changes_a_home() {
             --
             --
             data: unused on a
-            data: home on b
+            data: primary on b
         "#]],
     );
 }
@@ -605,7 +605,7 @@ fn a_drain_asks_about_tasks_that_no_other_node_can_run() {
 }
 
 #[test]
-fn anonymous_volumes_without_a_home_survive_an_update_but_do_not_hold_back_a_failover() {
+fn anonymous_volumes_without_a_primary_survive_an_update_but_do_not_hold_back_a_failover() {
     check(
         "node a
          node b
@@ -679,15 +679,15 @@ fn a_volume_that_a_new_machine_creates_is_not_taken_for_the_lost_one() {
             db.1 new
             db.1 orphaned
             db.1 shutdown
-            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            db.1 waits: no suitable node: 2 not the primary of volume data (it is on a removed node, a)
             --
-            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            db.1 waits: no suitable node: 2 not the primary of volume data (it is on a removed node, a)
             --
-            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            db.1 waits: no suitable node: 2 not the primary of volume data (it is on a removed node, a)
             --
-            db.1 waits: no suitable node: 2 not the home of volume data (it is on a removed node, a)
+            db.1 waits: no suitable node: 2 not the primary of volume data (it is on a removed node, a)
             --
-            data: home on a, removed
+            data: primary on a, removed
             data: copy on b
             data: copy on new-card
         "#]],
@@ -741,7 +741,7 @@ fn a_finished_job_is_not_a_second_writer() {
 }
 
 #[test]
-fn a_policy_gives_the_volume_of_a_plugin_a_home() {
+fn a_policy_gives_the_volume_of_a_plugin_a_primary() {
     check(
         "node a
          node b
@@ -913,7 +913,7 @@ const WITH_VOLUME_OF_IMAGE: &str = "node a
      settle";
 
 #[test]
-fn the_volume_of_an_image_gets_a_home_like_a_named_one() {
+fn the_volume_of_an_image_gets_a_primary_like_a_named_one() {
     check(
         &format!(
             "{WITH_VOLUME_OF_IMAGE}
@@ -936,7 +936,7 @@ fn the_volume_of_an_image_gets_a_home_like_a_named_one() {
             --
             db.1 new db:1
             db.1 on a shutdown
-            db.1 waits: no suitable node: 1 down, 1 not the home of volume db-anonymous-rows (it is on a)
+            db.1 waits: no suitable node: 1 down, 1 not the primary of volume db-anonymous-rows (it is on a)
             next plan in 86399999 ms
         "#]],
     );
@@ -1099,7 +1099,7 @@ fn further_replicas_have_anonymous_volumes_of_their_own() {
 }
 
 #[test]
-fn the_node_of_a_reader_does_not_become_the_home() {
+fn the_node_of_a_reader_does_not_become_the_primary() {
     check(
         "node a
          node b
@@ -1124,7 +1124,7 @@ fn the_node_of_a_reader_does_not_become_the_home() {
             web.1 prepared web:2
             web.2 on b prepared web:2
             --
-            /srv/www: home on b
+            /srv/www: primary on b
         "#]],
     );
 }
@@ -1138,7 +1138,7 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
          settle
          scale db 0
          settle
-         set-home data b
+         set-primary data b
          scale db 1
          settle
          down b
@@ -1154,7 +1154,7 @@ fn lost_data_is_not_silently_replaced_by_a_stray_copy() {
             db.1 on b new
             --
             --
-            a has other files as data, which tasks would start with: use them with `skep volume update --home a data`, or first run `skep volume rm --node a data`
+            a has other files as data, which tasks would start with: use them with `skep volume update --primary a data`, or first run `skep volume rm --node a data`
         "#]],
     );
 }
@@ -1192,7 +1192,7 @@ fn a_node_that_joins_again_is_recognized_after_its_stack_was_removed() {
             --
             asks nothing
             --
-            /srv/db: home on a-2
+            /srv/db: primary on a-2
         "#]],
     );
 }
@@ -1240,7 +1240,7 @@ fn a_task_stays_on_a_silent_node_until_another_one_matches_its_constraints() {
 }
 
 #[test]
-fn a_database_does_not_wait_until_its_home_is_stable() {
+fn a_database_does_not_wait_until_its_primary_is_stable() {
     check(
         "node a
          service db replicas=1 volume=/srv/db
@@ -1284,7 +1284,7 @@ fn a_path_that_is_only_read_pins_its_task_but_is_never_copied() {
     assert_eq!(copied("strict=/mnt/films"), ["/mnt/films", "settings"]);
 
     let removed = format!("{}\n remove player\n settle\n copies", player(""));
-    assert_eq!(last_output(&removed), "settings: home on a");
+    assert_eq!(last_output(&removed), "settings: primary on a");
 }
 
 #[test]
@@ -1312,16 +1312,16 @@ fn readers_of_one_path_are_independent_until_a_service_writes_there() {
             --
             --
             --
-            one:/certs: home on a
-            two:/certs: home on b
+            one:/certs: primary on a
+            two:/certs: primary on b
             --
             /certs exists on a
             renewal.1 new
             renewal.1 on a placed
             --
             --
-            /certs: home on a
-            two:/certs: home on b
+            /certs: primary on a
+            two:/certs: primary on b
             --
             bind mount /certs: on b, where it existed before its first task
         "#]],
@@ -1350,7 +1350,7 @@ fn a_reader_waits_for_a_disk_that_is_not_mounted() {
             --
             --
             player.1 new
-            player.1 waits: no suitable node: 1 missing bind mount /mnt/films (is its disk mounted? `skep why` shows how else to go on), 1 not the home of bind mount /mnt/films (it is on a)
+            player.1 waits: no suitable node: 1 missing bind mount /mnt/films (is its disk mounted? `skep why` shows how else to go on), 1 not the primary of bind mount /mnt/films (it is on a)
             --
             player.1 on a placed
         "#]],
@@ -1358,7 +1358,7 @@ fn a_reader_waits_for_a_disk_that_is_not_mounted() {
 }
 
 #[test]
-fn a_new_home_for_a_part_of_a_group_names_the_rest() {
+fn a_new_primary_for_a_part_of_a_group_names_the_rest() {
     let output = play(
         "node a
          service db replicas=1 volume=rows,uploads
@@ -1367,7 +1367,7 @@ fn a_new_home_for_a_part_of_a_group_names_the_rest() {
          node b
          down a
          plan
-         asks set-home rows b",
+         asks set-primary rows b",
     );
     assert!(output.contains("but volume uploads is on a"), "{output}");
 }

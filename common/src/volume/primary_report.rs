@@ -1,13 +1,13 @@
-//! What a node reports about its disks, and as the home of volumes with standbys.
+//! What a node reports about its disks, and as the primary of volumes with standbys.
 
 use super::VolumeName;
 use crate::{TaskId, Version};
 use std::collections::BTreeMap;
 
-/// What a node reports about its disks, and as the home of volumes with standbys. A session begins
-/// with the default, and the node sends a report after each change.
+/// What a node reports about its disks, and as the primary of volumes with standbys. A session
+/// begins with the default, and the node sends a report after each change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HomeReport {
+pub struct PrimaryReport {
     /// The node's watchdog enforces the leases of this version, and they are on its disk.
     pub lease_version: Version,
     pub failed_volumes: BTreeMap<VolumeName, DiskFailure>,

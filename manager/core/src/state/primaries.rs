@@ -1,9 +1,9 @@
 //! The volumes of a task, and what each means for its placement.
 //!
-//! A volume that exists on one node has a *home* there, and tasks that need its data run only on
+//! A volume that exists on one node has a *primary* there, and tasks that need its data run only on
 //! that node. The [placement table](common::volume::placement) says which mounts do so, and this
-//! module finds their records. The state machine records the homes (`volumes`), and the scheduler,
-//! the eviction, the confirmations and the status all read the same [`Tie`]s.
+//! module finds their records. The state machine records the primaries (`volumes`), and the
+//! scheduler, the eviction, the confirmations and the status all read the same [`Tie`]s.
 
 pub use common::volume::placement::{Source, Tie};
 
@@ -43,7 +43,7 @@ impl TaskVolume<'_> {
             return Some(*own);
         }
 
-        if self.source.is_anonymous() && self.tie.sets_home() {
+        if self.source.is_anonymous() && self.tie.sets_primary() {
             policies.get(anonymous::POLICY_KEY).copied()
         } else {
             None
@@ -63,19 +63,19 @@ impl TaskVolume<'_> {
         self.is_read_only_path() && self.name.is_of_one_service()
     }
 
-    /// Whether the task may run on the node, if the volume has this home.
-    pub(crate) fn allows(&self, node: NodeId, home: Option<NodeId>) -> bool {
-        self.tie != Tie::Home || home.is_none_or(|it| it == node)
+    /// Whether the task may run on the node, if the volume has this primary.
+    pub(crate) fn allows(&self, node: NodeId, primary: Option<NodeId>) -> bool {
+        self.tie != Tie::Primary || primary.is_none_or(|it| it == node)
     }
 
-    /// Whether the task must not run, because the volume is changing its home.
+    /// Whether the task must not run, because the volume is changing its primary.
     pub(crate) fn is_stopped_for_move(&self, state: &State) -> bool {
-        self.tie.sets_home() && state.stopping_operation(&self.name).is_some()
+        self.tie.sets_primary() && state.stopping_operation(&self.name).is_some()
     }
 
     /// With the policy `strict`, a user declares such a path as data.
     fn is_read_only_path(&self) -> bool {
-        self.tie == Tie::Home
+        self.tie == Tie::Primary
             && self.policy.is_none()
             && self.name.kind() == VolumeKind::Bind
             && !self.source.is_writable
@@ -137,21 +137,22 @@ pub(crate) fn has_sources(service: &Service, spec: &TaskSpec) -> bool {
 /// The volume that keeps the task on this node, even while the node is down.
 pub fn pinning_volume(state: &State, task: &Task, node: NodeId) -> Option<VolumeName> {
     let mut volumes = volumes_of_task(state, task).into_iter();
-    let pinning = volumes.find(|it| it.tie == Tie::Home && state.home(&it.name) == Some(node));
+    let pinning =
+        volumes.find(|it| it.tie == Tie::Primary && state.primary(&it.name) == Some(node));
     pinning.map(|it| it.name)
 }
 
-/// The volume whose home forbids this node to the task, or that is changing its home.
+/// The volume whose primary forbids this node to the task, or that is changing its primary.
 pub(crate) fn forbidding_volume<'a>(
     state: &'a State,
     task: &Task,
     node: NodeId,
 ) -> Option<TaskVolume<'a>> {
     let mut volumes = volumes_of_task(state, task).into_iter();
-    volumes.find(|it| !it.allows(node, state.home(&it.name)) || it.is_stopped_for_move(state))
+    volumes.find(|it| !it.allows(node, state.primary(&it.name)) || it.is_stopped_for_move(state))
 }
 
-/// The directories with a home that Docker would create for these mounts if they were missing.
+/// The directories with a primary that Docker would create for these mounts if they were missing.
 /// The task that owns such a directory would then take the empty one for its data.
 pub(crate) fn created_directories(state: &State, volumes: &[TaskVolume<'_>]) -> Vec<VolumeName> {
     let paths = volumes
@@ -162,7 +163,7 @@ pub(crate) fn created_directories(state: &State, volumes: &[TaskVolume<'_>]) -> 
     let mut directories = Vec::new();
     for path in untied.map(|it| it.name.source()) {
         let created = parent_paths(path).chain([path]).map(VolumeName::new);
-        directories.extend(created.filter(|it| state.home(it).is_some()));
+        directories.extend(created.filter(|it| state.primary(it).is_some()));
     }
     directories
 }
@@ -172,13 +173,13 @@ pub(crate) fn allows_global_task(state: &State, service: &Service, node: NodeId)
     let volumes = volumes(state, service, &service.spec.task, Slot::Node(node));
     volumes
         .iter()
-        .all(|it| it.allows(node, state.home(&it.name)))
+        .all(|it| it.allows(node, state.primary(&it.name)))
 }
 
 /// Whether the service keeps its data in the volume. A job only borrows the data, and a volume per
 /// slot stays with its slot anyway.
 pub(crate) fn is_owned_by(service: &Service, volume: &TaskVolume<'_>) -> bool {
-    volume.tie == Tie::Home
+    volume.tie == Tie::Primary
         && volume.source.is_writable
         && !volume.source.is_per_slot()
         && matches!(service.spec.mode, Mode::Replicated { .. })
