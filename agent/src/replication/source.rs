@@ -71,6 +71,8 @@ pub(super) enum SourceError {
     OtherWriter(String),
     #[error("on the primary, {0}")]
     Engine(#[from] EngineError),
+    #[error("Docker Engine doesn't respond on the primary")]
+    EngineHangs,
     #[error("the process that reads the data on the primary has failed: {0}")]
     Process(#[from] io::Error),
     #[error("the other node has ended the connection, or does not follow the protocol")]
@@ -353,7 +355,8 @@ impl Connection {
         let time_ms = request.wall_millis;
         let epoch = order.epoch;
         if !request.is_final {
-            self.check_places_are_current(&order).await?;
+            let checking = self.check_places_are_current(&order);
+            self.until_last_sync(checking).await??;
             let max_pause = order.max_pause;
             return Ok(ToProcess::Sync {
                 time_ms,
@@ -382,6 +385,25 @@ impl Connection {
         check_current(&self.context, &self.paths).await
     }
 
+    /// Waits for the engine on behalf of a regular sync. That gives way to a last sync, which needs
+    /// no engine but would have to wait behind it.
+    async fn until_last_sync<T>(&self, call: impl Future<Output = T>) -> Result<T, SourceError> {
+        let mut orders = self.orders.clone();
+        let is_ordered = |all: &Orders| {
+            let order = all.get(&self.id);
+            order.is_some_and(|it| it.work == ReplicationWork::LastSync)
+        };
+        let waited_enough = async {
+            drop(orders.wait_for(is_ordered).await);
+            tokio::time::sleep(ENGINE_WAIT).await;
+        };
+
+        tokio::select! {
+            answer = call => Ok(answer),
+            () = waited_enough => Err(SourceError::EngineHangs),
+        }
+    }
+
     /// The engine knows the names of containers. Without it, the kernel says whether there is one.
     async fn running_writer(&self) -> Result<Option<String>, SourceError> {
         if let Ok(Ok(writers)) = tokio::time::timeout(ENGINE_WAIT, self.writers()).await {
@@ -402,7 +424,7 @@ impl Connection {
         while let Some(line) = lines.next_line().await? {
             let message = match serde_json::from_str(&line).map_err(io::Error::from)? {
                 FromProcess::ListWriters => {
-                    let writers = self.writers().await?;
+                    let writers = self.until_last_sync(self.writers()).await??;
                     self.instruct(&ToProcess::Writers(writers)).await?;
                     continue;
                 }

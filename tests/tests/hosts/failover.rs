@@ -168,7 +168,9 @@ fn a_primary_that_shuts_down_hands_all_rows_of_sqlite_over() {
 fn an_engine_that_stops_or_hangs_costs_no_commit() {
     let lab = boot("failed-engine", 3);
     form(&lab, 3);
-    let ledger = deploy(&lab, "{every: 1h, failover: auto, failover_after: 1s}");
+
+    // A regular sync is still waiting for the engine when the last one is due.
+    let ledger = deploy(&lab, "{every: 2s, failover: auto, failover_after: 1s}");
     wait_until_healthy(&lab);
 
     let first = ledger.primary().expect("it has a primary");
