@@ -1,11 +1,11 @@
-//! The Compose file that the owner edits. A seed gives the same settings as in the simulation.
+//! The Compose file that the owner edits. A seed gives its first settings.
 
 use super::steps::Edit;
 use crate::below;
 use common::IdGen;
-use serde_json::json;
+use serde_json::{Value, json};
 
-const VOLUME: &str = "rows";
+pub(super) const VOLUME: &str = "rows";
 const PATH: &str = "/var/lib/data/rows";
 /// The database has its rows in one of these.
 pub(super) const SOURCES: [&str; 2] = [VOLUME, PATH];
@@ -28,10 +28,10 @@ impl File {
         File {
             database: "db",
             rows: [PATH, VOLUME, VOLUME][below(random, 3)],
-            has_uploads: random.below(4) == 0,
+            has_uploads: random.below(2) == 0,
             has_migration: random.below(4) == 0,
             standbys: [0, 1, 1, 2][below(random, 4)],
-            failover: ["auto", "manual", "manual"][below(random, 3)],
+            failover: ["auto", "manual"][below(random, 2)],
             version: 0,
         }
     }
@@ -58,7 +58,6 @@ impl File {
             "failover": self.failover,
             "failover_after": "1s",
         });
-        let bind = |source: &str, target: &str, options| json!({"type": "bind", "source": source, "target": target, "bind": options});
 
         let mut volumes = json!({});
         let mut mounts = vec![bind(
@@ -80,7 +79,7 @@ impl File {
 
         let database = json!({
             "image": "db:1",
-            "environment": {"STACK": stack},
+            "environment": {"STACK": stack, "NODE": "{{.Node.Hostname}}", "VOLUME": self.rows},
             "volumes": mounts,
         });
         let mut web = json!({
@@ -96,4 +95,8 @@ impl File {
 
         json!({"services": {self.database: database, "web": web}, "volumes": volumes}).to_string()
     }
+}
+
+fn bind(source: &str, target: &str, options: Value) -> Value {
+    json!({"type": "bind", "source": source, "target": target, "bind": options})
 }

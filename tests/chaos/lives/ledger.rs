@@ -1,87 +1,125 @@
-//! The rules of a life. They look at what the databases report, at what skep lists, and at the rows
-//! that a database finds in the listed copies.
+//! The rule that every acknowledged row is in the live data, or in a snapshot that skep lists. It
+//! reads the databases' journal, and starts a database on a copy of each listed place.
 
 use super::Life;
-use super::accidents::{UNMOUNTED, directory_of};
+use super::accidents::UNMOUNTED;
+use super::history::{History, Report, Rows};
 use super::view::{board_named, list};
+use common::WallTime;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 use tests::cluster::text;
+use tests::database::scratch_folder;
 use tests::hosts::Lab;
 
 /// The container of Docker Compose reports this as its stack.
 pub(super) const COMPOSE: &str = "compose";
-const ATTEMPTS: usize = 20;
+const ATTEMPTS: usize = 30;
 /// A node that is cut off cannot report where it has put a copy, so the faults end at this attempt.
 const HEALING_ATTEMPT: usize = 5;
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// The databases of all hosts append to this file.
+    /// The databases of all hosts report to this folder.
     pub(super) journal: String,
     read_bytes: usize,
     row_count: usize,
     /// The rows that a database has confirmed, and that must still exist.
-    confirmed: BTreeSet<String>,
+    confirmed: Rows,
+    /// The databases that skep has started, except for those that the owner has given up.
     writers: BTreeSet<String>,
-    given_up_writers: BTreeSet<String>,
     /// The owner has agreed to a question about a second writer.
     pub(super) may_share: bool,
+    pub(super) history: History,
 }
 
 /// Which listed copies count.
 #[derive(Clone, Copy, PartialEq)]
-enum Copies {
+pub(super) enum Copies {
     All,
-    /// Those that cannot expire.
+    /// Those that skep never removes or overwrites by itself.
     Lasting,
-}
-
-enum Place<'a> {
-    Directory(String),
-    Replica { folder: String, volume: &'a str },
 }
 
 impl Ledger {
     pub(super) fn create(lab: &Lab) -> Ledger {
         let journal = format!("{}/journal", lab.folder().display());
-        std::fs::write(&journal, "").expect("the lab's folder is writable");
+        std::fs::create_dir(&journal).expect("the lab's folder is writable");
+        std::fs::write(format!("{journal}/log"), "").expect("the lab's folder is writable");
         Ledger {
             journal,
             ..Ledger::default()
         }
     }
 
-    /// Panics at a second writer. The owner may agree to sharing with another stack, but means a
-    /// stack to have one database.
     pub(super) fn read_journal(&mut self) {
-        let journal = std::fs::read_to_string(&self.journal).expect("the journal exists");
-        let lines = journal[self.read_bytes..].split_inclusive('\n');
+        let log = self.read("log").expect("the journal exists");
+        let lines = log[self.read_bytes..].split_inclusive('\n');
 
         // The last line may be half written.
         for line in lines.filter(|it| it.ends_with('\n')) {
             self.read_bytes += line.len();
-            match Vec::from_iter(line.split_whitespace())[..] {
-                // skep has confirmed nothing about the rows of other containers.
-                ["row", COMPOSE, ..] => {}
-                ["row", _, writer, number] => {
-                    self.row_count += 1;
-                    self.writers.insert(writer.to_owned());
-                    if !self.given_up_writers.contains(writer) {
-                        self.confirmed.insert(format!("{writer}-{number}"));
-                    }
-                }
-                ["second", stack, first] => assert!(
-                    self.may_share && stack != first && first != COMPOSE,
-                    "a database of {stack} has started on the directory of one of {first}"
-                ),
-                _ => panic!("a database reports: {line}"),
+            let words = Vec::from_iter(line.split_whitespace());
+            let time = WallTime(words[0].parse().expect("a line begins with its time"));
+
+            if let Some(report) = self.parse(&words[1..]) {
+                self.history.reports.push_back((time, report));
             }
         }
+    }
+
+    /// Panics at a second writer on one directory. The owner may agree to sharing with another
+    /// stack, but means a stack to have one database.
+    fn parse(&mut self, words: &[&str]) -> Option<Report> {
+        match *words {
+            ["start", writer, stack, node, volume] => {
+                // skep has confirmed nothing about the rows of other containers.
+                let is_task = stack != COMPOSE;
+                if is_task {
+                    self.writers.insert(writer.to_owned());
+                }
+
+                return Some(Report::Start {
+                    writer: writer.to_owned(),
+                    is_task,
+                    board: board_named(node).expect("a database knows its node"),
+                    volume: volume.to_owned(),
+                    rows: self.read_rows(writer, "rows").expect("it has listed them"),
+                    uploads: self.read_rows(writer, "uploads"),
+                });
+            }
+            ["row", writer, number] => {
+                if self.writers.contains(writer) {
+                    self.row_count += 1;
+                    self.confirmed.insert(format!("{writer}-{number}"));
+                }
+                return Some(Report::Row(writer.to_owned()));
+            }
+            ["compacted"] => eprintln!("# the database has rewritten its files"),
+            ["second", stack, first] => assert!(
+                self.may_share && stack != first && first != COMPOSE,
+                "a database of {stack} has started on the directory of one of {first}"
+            ),
+            _ => panic!("a database reports: {words:?}"),
+        }
+        None
+    }
+
+    fn read_rows(&self, writer: &str, kind: &str) -> Option<Rows> {
+        let text = self.read(&format!("{writer}.{kind}"))?;
+        Some(text.split_whitespace().map(str::to_owned).collect())
+    }
+
+    fn read(&self, name: &str) -> Option<String> {
+        std::fs::read_to_string(format!("{}/{name}", self.journal)).ok()
+    }
+
+    /// The next database that writes a row does it.
+    pub(super) fn ask_for_compaction(&self) {
+        std::fs::write(format!("{}/compact", self.journal), "").expect("the journal is writable");
     }
 
     pub(super) fn gets_rows(&mut self) -> bool {
@@ -96,7 +134,7 @@ impl Ledger {
     /// The owner has given a volume up, to which a task that is cut off may still write.
     pub(super) fn give_up_writers(&mut self) {
         self.read_journal();
-        self.given_up_writers.clone_from(&self.writers);
+        self.writers.clear();
     }
 }
 
@@ -104,8 +142,7 @@ impl Life<'_> {
     /// Panics if a confirmed row is in no listed copy. Files and lists change while the test reads
     /// them, so it makes several attempts.
     pub(super) fn check_rows(&mut self) {
-        self.ledger.read_journal();
-        let mut lost = BTreeSet::new();
+        let mut lost = Rows::new();
 
         for attempt in 0..ATTEMPTS {
             if attempt == HEALING_ATTEMPT {
@@ -113,7 +150,7 @@ impl Life<'_> {
             }
             self.wait_for_view();
 
-            lost = self.missing_rows(Copies::All);
+            lost = self.missing_rows(self.ledger.confirmed.clone(), Copies::All);
             if lost.is_empty() {
                 let found = self.ledger.confirmed.len();
                 let excused = self.ledger.row_count - found;
@@ -130,12 +167,18 @@ impl Life<'_> {
         );
     }
 
-    /// Call this after an accident, or after the owner has agreed to a loss. What has survived that
-    /// must still not be lost, unless it is only in a copy whose end skep has announced before.
-    pub(super) fn excuse_what_is_gone(&mut self) {
+    /// Call this after an accident, or after the owner has agreed to a loss. What has survived in
+    /// these copies must still not be lost.
+    pub(super) fn excuse_what_is_gone(&mut self, copies: Copies) {
         self.ledger.read_journal();
+        let mut gone = self.missing_rows(self.ledger.confirmed.clone(), copies);
 
-        let gone = self.missing_rows(Copies::Lasting);
+        // A copy may have changed or moved while it was read.
+        if !gone.is_empty() {
+            self.refresh_view();
+            gone = self.missing_rows(gone, copies);
+        }
+
         self.ledger.confirmed.retain(|it| !gone.contains(it));
         eprintln!("# that excuses {} rows", gone.len());
     }
@@ -155,77 +198,70 @@ impl Life<'_> {
         panic!("there is no leader, although all boards run");
     }
 
-    fn missing_rows(&self, copies: Copies) -> BTreeSet<String> {
-        let mut missing = self.ledger.confirmed.clone();
-
-        for place in self
-            .view
-            .volumes
-            .iter()
-            .flat_map(|it| self.places(it, copies))
-        {
-            if missing.is_empty() {
-                break;
-            }
-            let rows = match place {
-                Place::Directory(path) => self.database.rows_in_directory(&path),
-                Place::Replica { folder, volume } => self.database.rows_in_replica(&folder, volume),
-            };
-            for row in rows {
-                missing.remove(&row);
-            }
-        }
-        missing
+    /// Returns `None` if the board has no directory for the volume.
+    pub(super) fn rows_on(&self, board: usize, volume: &str) -> Option<Rows> {
+        self.rows_at(board, &directories_of(volume), volume)
     }
 
-    /// Returns where the copies are that `volume inspect` lists.
-    fn places<'v>(&self, inspected: &'v Value, copies: Copies) -> Vec<Place<'v>> {
-        let volume = text(inspected, "Name");
-        let mut places = Vec::new();
+    pub(super) fn rows_in_snapshot(&self, snapshot: &Value, volume: &str) -> Option<Rows> {
+        let board = board_named(text(snapshot, "Node"))?;
+        let id = text(snapshot, "ID");
+        let mut paths = format!("docker/.skep-copies/{id} data/.skep-copies/{id}");
 
-        for holder in list(inspected, "Holders").filter(|it| it["State"] != "removing") {
-            let directories = self.paths(holder, &directory_of(volume));
-            places.extend(directories.into_iter().map(Place::Directory));
+        // Its files may still be where the live data was.
+        if snapshot["Status"] == "pending" {
+            paths += &format!(" {}", directories_of(volume));
         }
+        self.rows_at(board, &paths, volume)
+    }
 
-        for snapshot in list(inspected, "Snapshots") {
-            let may_expire = snapshot["Status"] == "ancestor" && snapshot["Kind"] != "standby";
-            if copies == Copies::Lasting && may_expire {
-                continue;
-            }
+    /// Returns those of the rows that are in none of the copies that `volume inspect` lists.
+    fn missing_rows(&self, mut rows: Rows, copies: Copies) -> Rows {
+        for inspected in &self.view.volumes {
+            let volume = text(inspected, "Name");
 
-            for disk in ["docker", "data"] {
-                let path = format!("{disk}/.skep-copies/{}", text(snapshot, "ID"));
-                for folder in self.paths(snapshot, &path) {
-                    places.extend(places_in_snapshot(folder, volume));
+            let holders = list(inspected, "Holders").filter(|it| it["State"] != "removing");
+            let boards = holders.filter_map(|it| board_named(text(it, "Node")));
+            let on_boards = boards.map(|it| self.rows_on(it, volume));
+
+            let counts = |it: &&Value| copies == Copies::All || it["Status"] != "ancestor";
+            let snapshots = list(inspected, "Snapshots").filter(counts);
+            let in_snapshots = snapshots.map(|it| self.rows_in_snapshot(it, volume));
+
+            for found in on_boards.chain(in_snapshots).flatten() {
+                rows.retain(|it| !found.contains(it));
+                if rows.is_empty() {
+                    return rows;
                 }
             }
         }
-        places
+        rows
     }
 
-    /// Looks for a path on the node of a copy, also on a disk that is not mounted.
-    fn paths(&self, copy: &Value, path: &str) -> Vec<String> {
-        let Some(board) = copy["Node"].as_str().and_then(board_named) else {
-            return Vec::new();
-        };
-        let folder = self.folder(board);
+    /// Looks at these paths of a card, also on a disk that isn't mounted. Returns `None` if none of
+    /// them exists.
+    fn rows_at(&self, board: usize, paths: &str, volume: &str) -> Option<Rows> {
+        let scratch = scratch_folder();
+        let script = format!(
+            "for path in {paths}; do for it in $path {UNMOUNTED}/$path; do
+                 [ -L $it ] || [ ! -d $it ] || cp -a $it/. $(mktemp -d -p {}) || true
+             done; done",
+            scratch.path().display()
+        );
+        self.lab.host(board).on_card(&script).ok();
 
-        let mut paths = vec![
-            format!("{folder}/{path}"),
-            format!("{folder}/{UNMOUNTED}/{path}"),
-        ];
-        paths.retain(|it| Path::new(it).exists());
-        paths
+        let copies = std::fs::read_dir(&scratch).expect("the folder exists");
+        let rows = copies
+            .flatten()
+            .map(|it| self.database.rows_in(&it.path(), volume));
+        rows.map(Rows::from_iter).reduce(|all, it| &all | &it)
     }
 }
 
-/// A snapshot of ordinary folders names them by their positions, so each one is a place.
-fn places_in_snapshot(folder: String, volume: &str) -> Vec<Place<'_>> {
-    let Ok(entries) = std::fs::read_dir(format!("{folder}/volumes")) else {
-        return vec![Place::Replica { folder, volume }];
-    };
-
-    let paths = entries.flatten().map(|it| it.path().display().to_string());
-    paths.map(Place::Directory).collect()
+/// Returns where a card may have a volume or a bind mount, as words for the shell.
+pub(super) fn directories_of(volume: &str) -> String {
+    match volume.strip_prefix("/var/lib/") {
+        Some(path) => path.to_owned(),
+        None => format!("docker/skep-volumes/{volume} docker/volumes/{volume}/_data"),
+    }
 }

@@ -1,10 +1,11 @@
 //! Plays the lives of the simulation on hosts, with the command line and a real database.
 //!
-//! A seed gives a list of [`steps`]: commands of the [`owner`], and [`accidents`]. The [`ledger`]
-//! has the rules. Each step is printed as a command or a comment.
+//! A seed gives a list of [`steps`]: commands of the [`owner`], and [`accidents`]. The [`history`]
+//! and the [`ledger`] have the rules. Each step is printed as a command or a comment.
 
 mod accidents;
 mod file;
+mod history;
 mod ledger;
 mod owner;
 #[path = "../../../manager/core/tests/sim/lives/steps.rs"]
@@ -13,6 +14,7 @@ mod view;
 
 use anyhow::ensure;
 use common::IdGen;
+use common::time::calendar::rfc3339;
 use file::File;
 use ledger::Ledger;
 use owner::Admission;
@@ -21,16 +23,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use steps::{Death, DiskFault, Edit, Step, Which};
+use steps::{DiskFault, Edit, Step, Which};
 use tests::database::Database;
-use tests::hosts::{Engine, Lab};
+use tests::hosts::{Clock, Engine, Lab};
 use view::View;
 
 /// A host boots only when it joins, and a removed one is not used again.
 const HOSTS: usize = 30;
 /// A node that has failed often gets new tasks only after 300 s.
 const RECOVERY_ROUNDS: usize = 30;
-const RECOVERY_ROUND: Duration = Duration::from_secs(15);
+const RECOVERY_ROUND_SECONDS: u64 = 15;
+/// `skep status` states only the loss of the last failover, and two are further apart than this.
+const VIEW_SECONDS: u64 = 10;
 
 /// The error is the reason why a step is skipped. A violation is a panic.
 type Played = anyhow::Result<()>;
@@ -49,6 +53,9 @@ struct Life<'a> {
     /// The boards whose `join` or `rejoin` has not succeeded yet.
     outsiders: BTreeMap<usize, Admission>,
     pulled_cables: BTreeSet<usize>,
+    stopped_engines: BTreeSet<usize>,
+    bad_disks: BTreeMap<usize, DiskFault>,
+    clocks: BTreeMap<usize, Clock>,
 }
 
 /// Plays at least one life, and finishes the last one.
@@ -94,6 +101,9 @@ impl Life<'_> {
             last_board: 0,
             outsiders: BTreeMap::new(),
             pulled_cables: BTreeSet::new(),
+            stopped_engines: BTreeSet::new(),
+            bad_disks: BTreeMap::new(),
+            clocks: BTreeMap::new(),
         }
     }
 
@@ -101,10 +111,12 @@ impl Life<'_> {
         self.init();
 
         for (position, step) in steps.iter().enumerate() {
+            if !matches!(step, Step::Wait { .. }) {
+                eprintln!("# {} {step:?}", rfc3339(runtime::clock::wall()));
+            }
             if let Err(reason) = self.take(*step, &steps[position..]) {
                 eprintln!("# skipped {step:?}: {reason}");
             }
-            self.ledger.read_journal();
         }
 
         self.recover();
@@ -117,10 +129,7 @@ impl Life<'_> {
         }
 
         match step {
-            Step::Wait { seconds } => {
-                eprintln!("sleep {seconds}");
-                sleep(Duration::from_secs(seconds));
-            }
+            Step::Wait { seconds } => self.wait(seconds),
             Step::Deploy(edit) => {
                 self.file.edit(edit);
                 self.deploy("shop")?;
@@ -131,13 +140,13 @@ impl Life<'_> {
             Step::RestoreSnapshot(position) => self.restore_snapshot(self.file.rows, position)?,
             Step::RemoveSnapshot(position) => self.remove_snapshot(position)?,
             Step::BackUp => self.back_up()?,
-            Step::RestoreCluster | Step::Recover | Step::Compact => {
-                anyhow::bail!("only the simulation plays it")
-            }
+            Step::RestoreCluster => anyhow::bail!("only the simulation plays it"),
+            Step::Recover => self.recover_cluster()?,
             Step::FollowRemedies => self.follow_remedy()?,
 
             Step::ComposeUp(which) => self.compose_up(self.board(which))?,
             Step::EmptyVolume => self.empty_volume(self.board(Which::Primary))?,
+            Step::Compact => self.ledger.ask_for_compaction(),
             Step::Prune(which) => self.prune(self.board(which))?,
             Step::SaveImages => {
                 let is_needed = remaining.iter().any(|it| matches!(it, Step::OldImage(_)));
@@ -149,15 +158,7 @@ impl Life<'_> {
             Step::BreakDisk(which, fault) => self.break_disk(self.board(which), fault)?,
             Step::Unplug(which) => self.unplug(self.board(which)),
             Step::ShutDown(which) => self.shut_down(self.board(which))?,
-            Step::LosePrimary(death) => {
-                let primary = self.board(Which::Primary);
-                match death {
-                    Death::InLongBlackout => self.black_out(&self.boards - &[primary].into()),
-                    Death::ReadOnlyDisk => self.break_disk(primary, DiskFault::ReadOnly)?,
-                    Death::Shutdown => self.shut_down(primary)?,
-                    Death::HungEngine => self.hang_engine(primary)?,
-                }
-            }
+            Step::LosePrimary(death) => self.lose_primary(death)?,
             Step::ToggleCable(which) => self.toggle_cable(self.board(which)),
             Step::Blackout => self.black_out(self.boards.clone()),
             Step::BlackoutWithOneSurvivor(which) => self.black_out([self.board(which)]),
@@ -167,12 +168,21 @@ impl Life<'_> {
         Ok(())
     }
 
+    fn wait(&mut self, seconds: u64) {
+        eprintln!("sleep {seconds}");
+        for _ in 0..seconds / VIEW_SECONDS {
+            sleep(Duration::from_secs(VIEW_SECONDS));
+            self.refresh_view();
+        }
+        sleep(Duration::from_secs(seconds % VIEW_SECONDS));
+    }
+
     /// When the faults end and the owner follows the printed remedies, the database runs again.
     fn recover(&mut self) {
         self.heal();
 
         for _ in 0..RECOVERY_ROUNDS {
-            sleep(RECOVERY_ROUND);
+            self.wait(RECOVERY_ROUND_SECONDS);
             self.refresh_view();
             self.admit_outsiders();
             if self.view.manager.is_some() && self.ledger.gets_rows() {

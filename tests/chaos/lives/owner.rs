@@ -1,13 +1,19 @@
 //! The commands of a life. The owner says yes to every question, as people do.
 
+use super::accidents::CARD_MEBIBYTES;
+use super::file::SOURCES;
+use super::history::{Statement, time_after};
+use super::ledger::Copies;
 use super::steps::Which;
 use super::view::{board_named, list};
 use super::{Life, Played};
 use crate::below;
 use anyhow::{Context as _, ensure};
 use common::node::Role;
+use std::thread::sleep;
+use std::time::Duration;
 use tests::cluster::text;
-use tests::hosts::{Daemon, Host, Output};
+use tests::hosts::{Host, Output};
 
 const BOARDS_MAX: usize = 5;
 /// The owner has only the words of a question. These name a loss.
@@ -19,6 +25,11 @@ const LOSSES: [&str; 4] = [
 ];
 /// These words name a second writer.
 const SHARING: &str = "would both write to";
+/// These words say that a part of the group stays as it is.
+const SPLITS: [&str; 2] = ["the standby lacks", "the snapshot lacks"];
+/// `skep recover` refuses if the other managers have failed only seconds ago.
+const BEFORE_RECOVERY: Duration = Duration::from_secs(15);
+const RETURN_ROUNDS: usize = 10;
 
 #[derive(Clone, Copy)]
 pub(super) enum Admission {
@@ -43,7 +54,8 @@ impl<'a> Life<'a> {
         Ok(())
     }
 
-    /// The token is in a file, so that no printed command has it.
+    /// The token is in a file, so that no printed command has it. The owner's files are in `/run`,
+    /// because the disk may be bad.
     pub(super) fn admit_outsiders(&mut self) {
         let Ok(manager) = self.manager() else {
             return;
@@ -56,9 +68,12 @@ impl<'a> Life<'a> {
                 None => continue,
             };
             let token = manager.skep(&["join-token", "-q", &role.to_string()]);
-            host.write_file(&format!("/root/{role}-token"), token.stdout.as_bytes());
+            host.write_file(&format!("/run/{role}-token"), token.stdout.as_bytes());
 
-            let line = format!("{command} \"$(cat {role}-token)\" {}", manager.address());
+            let line = format!(
+                "{command} \"$(cat /run/{role}-token)\" {}",
+                manager.address()
+            );
             if type_on(host, &line).is_ok() {
                 self.outsiders.remove(&host.index());
             }
@@ -68,7 +83,7 @@ impl<'a> Life<'a> {
     pub(super) fn deploy(&mut self, stack: &str) -> Played {
         let compose = self.file.text(stack, &self.ledger.journal);
         self.manager()?
-            .write_file("/root/compose.yml", compose.as_bytes());
+            .write_file("/run/compose.yml", compose.as_bytes());
         eprintln!("# {:?}", self.file);
 
         let prune = if self.file.version.is_multiple_of(3) {
@@ -76,7 +91,7 @@ impl<'a> Life<'a> {
         } else {
             ""
         };
-        self.type_command(&format!("stack deploy {stack}{prune}"))
+        self.type_command(&format!("stack deploy -c /run/compose.yml {stack}{prune}"))
     }
 
     pub(super) fn back_up(&mut self) -> Played {
@@ -86,9 +101,48 @@ impl<'a> Life<'a> {
         if repository.exists() {
             type_on(manager, "backup run");
         } else {
-            manager.write_file("/root/passphrase", b"the passphrase of a test");
-            let setup = "backup setup --schedule off --passphrase-file passphrase";
+            manager.write_file("/run/passphrase", b"the passphrase of a test");
+            let setup = "backup setup --schedule off --passphrase-file /run/passphrase";
             type_on(manager, &format!("{setup} {}", repository.display()));
+        }
+        Ok(())
+    }
+
+    /// The primary and all managers but one die. That one continues the cluster and the data.
+    pub(super) fn recover_cluster(&mut self) -> Played {
+        self.calm_down();
+
+        let primary = self
+            .view
+            .primary(self.file.rows)
+            .context("there is no primary")?;
+        let managers = self.view.managers();
+        let survivor = managers
+            .iter()
+            .find(|it| **it != primary && self.view.is_ready(**it));
+        let survivor = *survivor.context("no other board is a manager")?;
+        ensure!(managers.len() > 1, "the quorum would survive");
+
+        let mut lost = managers;
+        lost.retain(|it| ![survivor, primary].contains(it));
+        lost.push(primary);
+        lost.iter().for_each(|it| self.unplug(*it));
+        sleep(BEFORE_RECOVERY);
+
+        let output = type_on(self.lab.host(survivor), "recover --yes --quiet");
+        self.note_statements("recover", &output);
+        self.ledger.history.expect_old_data();
+
+        // Together, the former managers could form a second cluster.
+        for board in lost {
+            self.power_on(board);
+            for _ in 0..RETURN_ROUNDS {
+                self.wait(3);
+                self.refresh_view();
+                if self.view.is_ready(board) {
+                    break;
+                }
+            }
         }
         Ok(())
     }
@@ -150,6 +204,7 @@ impl<'a> Life<'a> {
         let manager = self.manager()?;
         let output = type_on(manager, &with_flags(manager, command));
         self.ledger.may_share |= output.stderr.contains(SHARING);
+        self.note_statements(command, &output);
 
         if output.is_ok()
             && let Some(board) = command
@@ -162,12 +217,17 @@ impl<'a> Life<'a> {
 
         // This command asks nothing, because it names the loss itself.
         let is_given_up = output.is_ok() && command.starts_with("volume rm") && !removes_copy;
+        let replaces_data = is_given_up || output.is_ok() && command.contains(" --primary ");
+        if replaces_data && let Some(volume) = source_in(command) {
+            self.note_replacement(volume, Statement::Unknown);
+            self.ledger.history.split_group();
+        }
         if is_given_up && command.contains("--forget") {
             self.ledger.give_up_writers();
         }
         if is_given_up || is_removal && LOSSES.iter().any(|it| output.stderr.contains(it)) {
             self.wait_for_view();
-            self.excuse_what_is_gone();
+            self.excuse_what_is_gone(Copies::Lasting);
         }
 
         // The last command in a refusal is its remedy.
@@ -182,6 +242,53 @@ impl<'a> Life<'a> {
             return self.type_remedy(remedy);
         }
         Ok(())
+    }
+
+    /// Takes note of what skep has said about a failover or a restore.
+    fn note_statements(&mut self, command: &str, output: &Output) {
+        for line in output.stderr.lines() {
+            if SPLITS.iter().any(|it| line.contains(it)) {
+                self.ledger.history.split_group();
+            }
+            let Some(volume) = source_in(line) else {
+                continue;
+            };
+
+            let mut snapshots = list(self.view.volume(volume), "Snapshots");
+            let chosen = snapshots.find(|it| command.ends_with(text(it, "ID")));
+            let statement = match chosen {
+                // Only a standby can change before it's restored.
+                Some(snapshot)
+                    if line.contains(" goes back to ") && snapshot["Kind"] != "standby" =>
+                {
+                    self.rows_in_snapshot(snapshot, volume)
+                        .map(Statement::Exactly)
+                }
+                _ => time_after(line, " goes back to ")
+                    .or_else(|| time_after(line, " loses the changes after "))
+                    .map(Statement::Since),
+            };
+
+            if let Some(statement) = statement {
+                self.note_replacement(volume, statement);
+                if !line.contains("uploads") {
+                    self.ledger.history.split_group();
+                }
+            }
+        }
+    }
+
+    fn note_replacement(&mut self, volume: &str, statement: Statement) {
+        self.ledger.history.note(volume, statement);
+
+        let is_unreachable = |it: &usize| {
+            !self.lab.host(*it).is_on()
+                || self.pulled_cables.contains(it)
+                || !self.view.is_ready(*it)
+        };
+        if let Some(primary) = self.view.primary(volume).filter(is_unreachable) {
+            self.ledger.history.abandon(volume, primary);
+        }
     }
 
     fn type_remedy(&mut self, command: &str) -> Played {
@@ -200,13 +307,18 @@ impl<'a> Life<'a> {
     fn boot_next_board(&mut self) -> &'a Host {
         self.last_board += 1;
         self.boards.insert(self.last_board);
-        self.lab.power_on(self.last_board);
 
         let host = self.lab.host(self.last_board);
-        host.load_image(&self.image);
-        host.start_daemon(Daemon::Full);
+        host.insert_new_card(CARD_MEBIBYTES);
+        self.set_up_card(self.last_board);
         host
     }
+}
+
+/// Returns the database's volume that a command or a message names.
+fn source_in(text: &str) -> Option<&'static str> {
+    let is_named = |source: &&str| text.split([' ', ',']).any(|it| it == *source);
+    SOURCES.into_iter().find(is_named)
 }
 
 /// Adds `--yes` and `--detach` if the command has them.

@@ -1,9 +1,10 @@
-//! What skep lists: the nodes, and the copies of the database's volumes.
+//! What skep lists: the nodes, the copies of the database's volumes, and the problems.
 
 use super::Life;
 use super::file::SOURCES;
 use super::steps::Which;
 use anyhow::Context as _;
+use common::WallTime;
 use serde_json::Value;
 use tests::cluster::{rows, text};
 use tests::hosts::Host;
@@ -13,19 +14,49 @@ use tests::hosts::Host;
 pub(super) struct View {
     /// The board on which the owner types.
     pub(super) manager: Option<usize>,
+    /// The lists are no older than this.
+    pub(super) time: WallTime,
     pub(super) nodes: Vec<Value>,
     pub(super) volumes: Vec<Value>,
+    pub(super) problems: Vec<Value>,
+}
+
+impl View {
+    pub(super) fn volume(&self, name: &str) -> &Value {
+        let found = self.volumes.iter().find(|it| it["Name"] == name);
+        found.unwrap_or(&Value::Null)
+    }
+
+    pub(super) fn primary(&self, volume: &str) -> Option<usize> {
+        let holder = list(self.volume(volume), "Holders").find(|it| it["Primary"] == true)?;
+        board_named(text(holder, "Node"))
+    }
+
+    pub(super) fn is_ready(&self, board: usize) -> bool {
+        let mut ready = self.nodes.iter().filter(|it| it["Status"] == "Ready");
+        ready.any(|it| board_named(text(it, "Hostname")) == Some(board))
+    }
+
+    pub(super) fn managers(&self) -> Vec<usize> {
+        let managers = self.nodes.iter().filter(|it| it["ManagerStatus"] != "");
+        Vec::from_iter(managers.filter_map(|it| board_named(text(it, "Hostname"))))
+    }
 }
 
 impl<'a> Life<'a> {
+    /// Also checks what the databases have reported since the last view.
     pub(super) fn refresh_view(&mut self) {
         let mut hosts = self.running_hosts();
         hosts.sort_by_key(|it| self.pulled_cables.contains(&it.index()));
 
-        match hosts.into_iter().find_map(view_of_leader) {
-            Some(view) => self.view = view,
-            None => self.view.manager = None,
-        }
+        let Some(view) = hosts.into_iter().find_map(view_of_leader) else {
+            self.view.manager = None;
+            return;
+        };
+        self.view = view;
+
+        self.ledger.read_journal();
+        self.ledger.history.check(&self.view);
     }
 
     pub(super) fn running_hosts(&self) -> Vec<&'a Host> {
@@ -54,12 +85,7 @@ impl<'a> Life<'a> {
     /// Returns the newest board if none has this part.
     pub(super) fn board(&self, which: Which) -> usize {
         let boards = Vec::from_iter(self.boards.iter().copied());
-        let volume = self
-            .view
-            .volumes
-            .iter()
-            .find(|it| it["Name"] == self.file.rows);
-        let listed = |key| list(volume.unwrap_or(&Value::Null), key);
+        let listed = |key| list(self.view.volume(self.file.rows), key);
 
         let copy = match which {
             Which::Primary => listed("Holders").find(|it| it["Primary"] == true),
@@ -85,14 +111,16 @@ pub(super) fn board_named(name: &str) -> Option<usize> {
     name.strip_prefix("rasp")?.parse().ok()
 }
 
-/// Returns `None` unless the host is the leader, because other managers may have older lists.
+/// Returns `None` unless the host is a leader with a quorum, because others may have older lists.
 fn view_of_leader(host: &Host) -> Option<View> {
     let ask = |command: &str| {
         let output = host.shell(&format!("timeout 5 skep {command}"));
-        output.is_ok().then_some(output.stdout)
+        let is_current = output.is_ok() && !output.stderr.contains("no quorum");
+        is_current.then_some(output.stdout)
     };
     let parse = |json: &str| serde_json::from_str::<Value>(json).expect("skep prints JSON");
 
+    let time = runtime::clock::wall();
     let nodes: Vec<Value> = ask("node ls --format json")?.lines().map(parse).collect();
     let leader = nodes.iter().find(|it| it["ManagerStatus"] == "Leader")?;
     if leader["Hostname"] != host.name() {
@@ -107,9 +135,15 @@ fn view_of_leader(host: &Host) -> Option<View> {
         let inspected = ask(&format!("volume inspect {name}"))?;
         volumes.push(parse(&inspected)[0].take());
     }
+
+    // Its exit code also tells whether there are problems.
+    let status = host.shell("timeout 5 skep status --format json").stdout;
+    let status: Value = serde_json::from_str(&status).ok()?;
     Some(View {
         manager: Some(host.index()),
+        time,
         nodes,
         volumes,
+        problems: list(&status, "Problems").cloned().collect(),
     })
 }

@@ -1,7 +1,7 @@
 //! A card is a file system of its own for a host. It can be full, and a power cut drops what is not
 //! synced. The disks of other hosts are folders of this machine, which lose nothing.
 
-use super::command::run;
+use super::command::{Output, run};
 use super::names::HostNames;
 use super::{Host, poll};
 use std::path::PathBuf;
@@ -14,6 +14,37 @@ const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 /// `EXT4_IOC_SHUTDOWN` with `NOLOGFLUSH` stops all writes at once, also those of the journal.
 const SHUT_DOWN: &str = "import fcntl, os, struct
 fcntl.ioctl(os.open('/var/lib/docker', os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
+
+impl Host {
+    /// Replaces all files of a host that is off with an empty card.
+    pub fn insert_new_card(&self, mebibytes: u32) {
+        wait_until_released(&self.names);
+
+        let booted = self.names.folder.join("booted").display().to_string();
+        run(&[
+            "rm",
+            "-f",
+            &file(&self.names).display().to_string(),
+            &booted,
+        ])
+        .ok();
+        create(&self.names, mebibytes);
+    }
+
+    /// Runs a script at the top of the host's card, even while the host is off.
+    pub fn on_card(&self, script: &str) -> Output {
+        let folder = self.names.folder.display();
+        if self.is_on() {
+            return self.run(&["sh", "-ec", &format!("cd {folder}/card; {script}")]);
+        }
+
+        wait_until_released(&self.names);
+        let script = format!("cd {folder}; mount -o loop {CARD_FILE} card; cd card; {script}");
+        let output = run(&["unshare", "--mount", "sh", "-ec", &script]);
+        wait_until_released(&self.names);
+        output
+    }
+}
 
 pub(super) fn create(names: &HostNames, mebibytes: u32) {
     std::fs::create_dir_all(&names.folder).expect("the test can write to the lab's folder");
