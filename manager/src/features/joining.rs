@@ -12,7 +12,6 @@ use common::cluster::token::{JoinToken, SECRET_LENGTH, role_of};
 use common::node::{Availability, Node, NodeKind, NodeSpec, Role};
 use common::secret::Secret;
 use common::{Name, NodeId};
-use manager_core::requests::replications;
 use manager_core::requests::{RequestError, joining, thefts};
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -161,7 +160,6 @@ pub(crate) async fn join(
                 .commit(vec![certificates::revocation_before(subject, key)])
                 .await?;
             voters::remove(cluster, subject.node).await?;
-            fail_over_lost_volumes(cluster, subject.node).await?;
             known.name.clone()
         }
         None => {
@@ -181,15 +179,6 @@ pub(crate) async fn join(
         authority_pem: state.trusted_authorities(),
         unlock_key,
     })
-}
-
-async fn fail_over_lost_volumes(cluster: &ClusterHandle, node: NodeId) -> OperationResult {
-    let attempt = || async {
-        let plan = cluster
-            .read(move |view| view.with_draft(|it| replications::fail_over_for_rejoin(it, node)));
-        Ok(cluster.commit(plan.await?).await?)
-    };
-    retry_on_conflict(attempt).await
 }
 
 /// Right after a restore, the nodes count as ready until the leader has missed them.

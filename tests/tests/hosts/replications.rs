@@ -438,9 +438,10 @@ fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
         .skep(&["rejoin", "--manager-token", &token, manager.address()])
         .ok();
 
-    lab.wait_for("the standby has taken over", WAIT_LIMIT, || {
-        column(&lab, "Primary") == "rasp3"
-    });
+    wait_for_problem(&lab, "is missing on rasp2; rasp3 has a standby");
+    assert_eq!(column(&lab, "Primary"), "rasp2");
+
+    skep(&lab, "volume failover --yes app_rows").ok();
     assert!(count_at_start(&lab, 2) > 0);
     assert_eq!(lab.host(3).shell(LIST_FILES).ok(), files);
 }

@@ -156,15 +156,6 @@ fn plan_groups(draft: &mut Draft<'_>) -> Vec<Timestamp> {
     }
 
     for operation in state.volume_operations() {
-        // The paths are no longer inspected in the last step, where their states become outdated.
-        if operation.kind == OperationKind::Failover(Initiator::Rejoin)
-            && !operation.step.installs()
-        {
-            for volume in &operation.volumes {
-                draft.inspect(volume);
-            }
-        }
-
         let decision = decide(draft, &groups, operation);
         times.extend(carry_out(draft, operation, decision));
     }

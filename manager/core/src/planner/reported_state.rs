@@ -224,7 +224,7 @@ impl ReportedState {
 
     /// Whether the node has the volume. `None` means that it has not reported that yet.
     ///
-    /// A named volume is missing, too, if an empty one has taken its place.
+    /// A volume is missing, too, if an empty one has taken its place.
     pub fn volume_state(
         &self,
         state: &State,
@@ -232,7 +232,12 @@ impl ReportedState {
         volume: &VolumeName,
     ) -> Option<PathState> {
         if volume.kind() != VolumeKind::Named {
-            return self.paths.get(&node)?.get(volume.source()).copied();
+            return match self.paths.get(&node)?.get(volume.source())? {
+                PathState::Empty if self.has_lost_marker(state, node, volume) => {
+                    Some(PathState::Missing)
+                }
+                found => Some(*found),
+            };
         }
 
         let Some(found) = self.volumes_of(node)?.get(volume.as_str()) else {

@@ -239,23 +239,6 @@ pub fn accept_loss(draft: &Draft<'_>, given: &str) -> Answer<Vec<Change>> {
     Ok(changes)
 }
 
-/// Lets the standbys take over from a node that rejoins, unless that turns out to have its data.
-///
-/// The failovers begin before the node connects. So no task starts with an empty directory, and no
-/// standby follows one.
-pub fn fail_over_for_rejoin(draft: &Draft<'_>, node: NodeId) -> Vec<Change> {
-    let mut groups = volume_groups::groups(draft.state);
-    groups.retain(|it| it.primary == node && it.operation(draft.state).is_none());
-
-    let start = |group: &VolumeGroup| {
-        let (policy, _) = group.standby_policy(draft.state)?;
-        failover::down_since(draft, group)?;
-        let standby = failover::choose_standby(draft, group, policy).ok()?;
-        Some(failover::start(draft, standby, Initiator::Rejoin))
-    };
-    groups.iter().filter_map(start).collect()
-}
-
 /// Changes the policy of the volume's group. `None` returns to the cluster's default.
 pub fn set_policy(
     state: &State,

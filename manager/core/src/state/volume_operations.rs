@@ -57,8 +57,6 @@ pub enum OperationKind {
 pub enum Initiator {
     User,
     Policy,
-    /// The primary has rejoined, as with a new SD card. The failover ends if it still has its data.
-    Rejoin,
 }
 
 /// How far an operation is.
@@ -523,14 +521,12 @@ impl State {
 
         match operation.kind {
             OperationKind::Restore(_) => None,
-            OperationKind::Failover(Initiator::Policy | Initiator::Rejoin) if !is_lossless => {
-                Some(LostWrites {
-                    former_primary: self.holder_name(name, operation.source),
-                    after: synced_at,
-                    failed_over_at: self.clock().wall,
-                    earlier_failovers: earlier.map_or(0, |it| it.earlier_failovers + 1),
-                })
-            }
+            OperationKind::Failover(Initiator::Policy) if !is_lossless => Some(LostWrites {
+                former_primary: self.holder_name(name, operation.source),
+                after: synced_at,
+                failed_over_at: self.clock().wall,
+                earlier_failovers: earlier.map_or(0, |it| it.earlier_failovers + 1),
+            }),
             // A user may have agreed to this loss, but not to an earlier one.
             OperationKind::Move | OperationKind::Failover(_) => earlier,
         }

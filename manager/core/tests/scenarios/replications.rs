@@ -393,17 +393,35 @@ fn a_primary_that_joins_again_without_its_marker_does_not_overwrite_the_standby(
 }
 
 #[test]
-fn a_standby_takes_over_from_a_node_that_rejoins_without_its_data() {
-    let rejoins = format!("{WITH_STANDBY}\ndown a\nplan\nrejoin a\nplan");
-    let after = |commands| replications_after("", &format!("{rejoins}\n{commands}"));
+fn no_task_starts_in_an_empty_folder_that_has_replaced_the_one_with_a_standby() {
+    let health_after = |accident| {
+        last_output(&format!(
+            "node a
+             files a /srv/db
+             service db replicas=1 volume=/srv/db
+             settle
+             node b
+             standby /srv/db manual
+             work
+             {accident}
+             files a /srv/db:empty
+             db.1 failed
+             advance 10s
+             settle
+             advance 10s
+             settle
+             health"
+        ))
+    };
 
-    assert_eq!(after(""), "data on b: Failover(Rejoin) Stopping");
-    assert_eq!(after("advance 3m"), "data on b: Standby");
-    assert_eq!(after("up a\nvolumes a data"), "data on b: Standby");
-    assert_eq!(
-        after("up a\nvolumes a\nsettle"),
-        "data on b: Failover(Rejoin) Installing"
+    let with_new_disk = health_after("a old-image");
+    assert!(
+        with_new_disk.contains("/srv/db is missing on a; b has a standby"),
+        "{with_new_disk}"
     );
+
+    let only_emptied = health_after("plan");
+    assert!(!only_emptied.contains("missing"), "{only_emptied}");
 }
 
 #[test]

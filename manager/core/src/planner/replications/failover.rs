@@ -37,8 +37,6 @@ const INSTALL_ATTEMPTS: u32 = 3;
 const LAST_SYNC_LIMIT: Duration = Duration::from_secs(120);
 /// The first attempt may only have met a connection from before a restart.
 const LAST_SYNC_ATTEMPTS: u32 = 2;
-/// A machine that has got its certificate connects within seconds.
-const REJOIN_LIMIT: Duration = Duration::from_secs(120);
 
 /// Why a failover does not start by itself, although the policy asks for it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -286,7 +284,7 @@ pub(super) fn decide(
     let waiting = if operation.step == Step::LastSync {
         wait_for_last_sync(draft, operation)
     } else {
-        while_stopping(draft, operation, initiator)
+        while_stopping(draft, operation)
     };
     match waiting {
         Some(decision) => decision,
@@ -307,16 +305,7 @@ fn has_failed_for_long(draft: &Draft<'_>, group: Option<&VolumeGroup>) -> bool {
 }
 
 /// Returns `None` once the writers have stopped, and there can be no last sync.
-fn while_stopping(
-    draft: &Draft<'_>,
-    operation: &VolumeOperation,
-    initiator: Initiator,
-) -> Option<Decision> {
-    if initiator == Initiator::Rejoin {
-        return check_rejoined_primary(draft, operation)
-            .or_else(|| wait_for_writers(draft, operation));
-    }
-
+fn while_stopping(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
     let can_sync = does_agent_answer(draft, operation.source);
     wait_for_writers(draft, operation).or(can_sync.then_some(Decision::Continue(Step::LastSync)))
 }
@@ -373,32 +362,6 @@ fn while_installing(
     } else {
         Decision::Failing(trouble)
     }
-}
-
-/// Returns `None` once the primary has reported that it has none of the data.
-fn check_rejoined_primary(draft: &Draft<'_>, operation: &VolumeOperation) -> Option<Decision> {
-    let primary = node_name(draft.state, operation.source);
-    let state_on_primary = |it| draft.volume_state(operation.source, it);
-    let found: Option<Vec<PathState>> = operation.volumes.iter().map(state_on_primary).collect();
-
-    if is_up(draft, operation.source)
-        && let Some(found) = found
-    {
-        return found
-            .contains(&PathState::Content)
-            .then(|| Decision::Abort(format!("{primary} still has data")));
-    }
-
-    let until = operation.since.at + REJOIN_LIMIT;
-    if until <= draft.now.at {
-        return Some(Decision::Abort(format!(
-            "{primary} has not reported its volumes"
-        )));
-    }
-    Some(Decision::Wait {
-        reason: format!("waiting until {primary} reports whether it has the data"),
-        until: Some(until),
-    })
 }
 
 /// Returns `None` once no task is left to wait for.

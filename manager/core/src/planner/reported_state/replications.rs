@@ -133,6 +133,14 @@ impl ReportedState {
             .get(volume)
     }
 
+    /// Whether the primary's folder isn't the one that a standby has copied. That one has a marker.
+    pub(super) fn has_lost_marker(&self, state: &State, node: NodeId, volume: &VolumeName) -> bool {
+        let mut standbys = state.standbys_of(volume);
+        let was_copied = standbys.any(|it| it.primary == node && self.content_of(it.id).is_some());
+
+        was_copied && self.live_lineage(state, volume).is_none()
+    }
+
     /// Returns the report on this version of an order.
     pub(crate) fn report_on(&self, id: SnapshotId, version: Version) -> Option<&ReplicationReport> {
         self.last_report_on(id).filter(|it| it.version == version)

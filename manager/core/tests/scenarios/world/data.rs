@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! files a /srv/db /dev/ttyUSB0   the node has content at these paths, and at no others
+//! files a /srv/db:empty          it has an empty folder there
 //! deploy a db replicas=1 volume=./db + web replicas=2
 //!                                deploys services as the stack `app`, on this node
 //! set-primary data b
@@ -102,6 +103,7 @@ impl World {
         for node in nodes.collect::<Vec<NodeId>>() {
             let state = |path: &String| match self.files.get(&node) {
                 Some(files) if files.contains(path) => PathState::Content,
+                Some(files) if files.contains(&format!("{path}:empty")) => PathState::Empty,
                 Some(_) | None => PathState::Missing,
             };
             self.reported.set_paths(

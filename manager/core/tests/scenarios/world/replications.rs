@@ -6,7 +6,6 @@
 //! ask-failover data        prints what a user has to confirm
 //! confirm-failover data    confirms that, and prints which failover would start
 //! cancel data
-//! rejoin a
 //! standby data manual      also: auto, two, off, and reset, which removes the policy
 //! a confirms               the node enforces the data leases that were ordered last
 //! a fills /srv/usb         the disk with this path of a task is almost full
@@ -65,13 +64,6 @@ impl World {
             }
             ["cancel", volume] => {
                 self.commit(replications::cancel(&self.state, volume).expect("it is moving"));
-            }
-            ["rejoin", node] => {
-                let node = self.node(node).id;
-                let changes = self
-                    .view()
-                    .with_draft(|it| replications::fail_over_for_rejoin(it, node));
-                self.commit(changes);
             }
             ["standby", volume, setting] => self.set_standby_policy(volume, setting),
             [node, "confirms"] => self.report_primary(node, PrimaryReport::default()),

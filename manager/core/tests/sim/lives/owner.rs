@@ -24,7 +24,7 @@ use manager_core::features::backups::Assignment;
 use manager_core::leader::Disconnect;
 use manager_core::requests::risks::{self, Risk};
 use manager_core::requests::stacks::{self, StackPlan};
-use manager_core::requests::{RequestError, recovery, replications, writers};
+use manager_core::requests::{RequestError, recovery, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::{Change, VolumeChange};
@@ -107,9 +107,8 @@ impl Life {
             }
             Step::NewCard(on) => {
                 let node = self.node(on);
-                self.tell(format!("# node{} gets a new card", node.0));
+                self.tell(format!("# node{} gets a new card, and rejoins", node.0));
                 self.swap_card(node, Card::default());
-                self.rejoin(node);
                 faults::power_on(&mut self.world);
             }
             Step::BreakDisk(which, fault) => self.break_disk(self.node(which), fault),
@@ -529,17 +528,6 @@ impl Life {
         if is_given_up {
             self.excuse_what_is_gone();
         }
-    }
-
-    /// A node with a new card joins under its old name, and its standbys take over.
-    fn rejoin(&mut self, node: NodeId) {
-        let Some(view) = self.world.view().filter(|it| it.state.node(node).is_some()) else {
-            return;
-        };
-        let changes = view.with_draft(|it| replications::fail_over_for_rejoin(it, node));
-
-        self.tell(format!("skep rejoin --name node{}", node.0));
-        self.world.request(changes);
     }
 
     /// Follows the remedy of a move that has failed because of files that skep does not list.
