@@ -364,23 +364,8 @@ impl State {
         snapshots.find(|it| !it.empty.contains(volume))
     }
 
-    /// Returns the newest snapshot with writes that the last automatic failover has lost, until a
-    /// user has accepted that loss. If the former primary stays down, no other copy has them.
-    pub(crate) fn snapshot_with_lost_writes<'a>(
-        &'a self,
-        volume: &'a VolumeName,
-    ) -> Option<&'a Backup> {
-        let lost = self.volume(volume)?.lost_writes.as_ref()?;
-        let synced_at = lost.after?;
-
-        let mut snapshots = self.backups().snapshots_of(volume);
-        snapshots.find(|it| {
-            synced_at < it.time && it.time < lost.failed_over_at && !it.empty.contains(volume)
-        })
-    }
-
     /// Returns the snapshots that the retention no longer keeps, except those that a restore point
-    /// needs, or that have lost writes.
+    /// needs.
     pub(crate) fn expired_snapshots(&self) -> Vec<BackupId> {
         let Some(settings) = &self.backups().settings else {
             return Vec::new();
@@ -388,12 +373,6 @@ impl State {
 
         let mut expired = settings.retention.expired(&self.backups().snapshots);
         expired.retain(|it| !self.is_part_of_restore_point(&PointCopy::Backup(it.clone())));
-
-        for volume in self.volumes() {
-            if let Some(snapshot) = self.snapshot_with_lost_writes(&volume.name) {
-                expired.retain(|it| *it != snapshot.id);
-            }
-        }
         expired
     }
 

@@ -13,8 +13,6 @@ use crate::requests::replications::{
 use crate::state::lookup::node_name;
 use crate::state::volume_groups::VolumeGroup;
 use crate::state::volume_operations::VolumeOperation;
-use common::backup::BackupId;
-use common::command::VolumeRestore;
 use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::status::problem::{Problem, ProblemKind, Severity, Subject};
@@ -23,7 +21,7 @@ use common::time::calendar::rfc3339;
 use common::volume::primary_report::DiskFailure;
 use common::volume::replication::FailureKind;
 use common::volume::{PathState, VolumeHolderPhase, VolumeName};
-use common::{IdGen, NodeId, Timestamp};
+use common::{NodeId, Timestamp};
 use std::time::Duration;
 
 /// A download reports no progress, so it gets the time that it needs on a slow line.
@@ -345,30 +343,6 @@ fn without_standby(
     }
 }
 
-/// Says how to restore the snapshot with the lost writes. Returns `None` while the managers would
-/// refuse that, such as during a move.
-fn explain_restore(
-    view: ClusterView<'_>,
-    volume: &VolumeName,
-    snapshot: &BackupId,
-) -> Option<String> {
-    let request = VolumeRestore {
-        volume: volume.to_string(),
-        snapshot: Some(snapshot.to_string()),
-        ..VolumeRestore::default()
-    };
-    let mut ids = IdGen::from_seed(0);
-    let proposal =
-        view.with_draft(|draft| crate::requests::snapshots::restore(draft, &request, &mut ids));
-    view.state.dry_run(proposal.ok()?.changes).ok()?;
-
-    Some(format!(
-        "`skep snapshot restore {} {snapshot:.8}` uses it, and keeps a snapshot of what was \
-         written since the failover",
-        quoted(volume)
-    ))
-}
-
 fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
     let mut volumes = std::iter::once(group.name()).chain(&group.volumes);
     let (name, lost) =
@@ -384,19 +358,9 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
         summary += &format!(" (the last of {} failovers)", lost.earlier_failovers + 1);
     }
 
-    let mut reason = None;
-    if let Some(snapshot) = view.state.snapshot_with_lost_writes(name) {
-        summary += &format!(
-            "; the backup of {} has some of that",
-            rfc3339(snapshot.time)
-        );
-        reason = explain_restore(view, name, &snapshot.id);
-    }
-
     let volume = name.to_string();
     let command = format!("skep snapshot ls {}", quoted(name));
     Some(Problem {
-        reason,
         remedies: vec![RemedyAction::AcceptLoss { volume }.remedy("accept the loss")],
         ..Problem::new(
             ProblemKind::WritesLost,

@@ -1,6 +1,5 @@
 //! Backups continue after failures, and no restore destroys the only newer copy.
 
-use crate::world::one_volume::THREE_MANAGERS;
 use crate::world::{after, play};
 
 /// Plays the commands after a backup of the volume `data` on `a`. Returns the last output.
@@ -139,21 +138,6 @@ fn the_remedy_for_lost_data_is_its_backup() {
 
     assert!(why.contains("skep snapshot restore data"), "{why}");
     assert!(!why.contains("--forget"), "{why}");
-}
-
-#[test]
-fn a_backup_with_writes_that_a_failover_has_lost_is_named_and_does_not_expire() {
-    let backup = "advance 10s\nbackup start\nbackup\n";
-    let failed_over = format!(
-        "{THREE_MANAGERS}\nstandby data auto\nplan\nb synced\nplan\na confirms\nplan
-         {backup}down a\nplan\nadvance 3m\nplan\nb installed\nplan\nb installed\nplan
-         volumes b data\nsettle
-         {}",
-        backup.repeat(5)
-    );
-
-    let health = after_backup(&format!("{failed_over}health"));
-    assert!(health.contains("has some of that"), "{health}");
 }
 
 #[test]
