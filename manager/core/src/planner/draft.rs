@@ -369,6 +369,10 @@ impl<'a> Draft<'a> {
         self.others.push(change);
     }
 
+    pub(crate) fn changes_volumes(&self) -> bool {
+        self.others.iter().any(|it| matches!(it, Change::Volume(_)))
+    }
+
     pub(crate) fn set_waiting(&mut self, task: TaskId, why: PendingReason) {
         self.waiting.insert(task, why);
     }

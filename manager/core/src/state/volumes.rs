@@ -53,16 +53,18 @@ impl State {
     }
 
     /// Whether files that the node has under the volume's name would be unknown, and of no use.
-    /// If the primary was removed, they may be the live data: its machine can join again.
     pub(crate) fn is_stray_on(&self, node: NodeId, name: &VolumeName) -> bool {
-        let has_primary = self.primary(name).is_some_and(|it| self.node(it).is_some());
+        let Some(volume) = self.volume(name) else {
+            return false;
+        };
 
-        self.volume(name).is_some_and(|volume| {
-            has_primary
-                && !volume.holders.contains_key(&node)
-                && self.operation_on(name).is_none()
-                && self.is_unused_beside_primary(volume, node)
-        })
+        // A primary that is no longer a member may be this very machine, which has joined again.
+        let is_member = |it| self.node(it).is_some() && self.former_member(volume, it).is_none();
+
+        volume.primary_node().is_some_and(is_member)
+            && !volume.holders.contains_key(&node)
+            && self.operation_on(name).is_none()
+            && self.is_unused_beside_primary(volume, node)
     }
 
     pub(crate) fn phase_on(&self, volume: &VolumeName, node: NodeId) -> Option<VolumeHolderPhase> {

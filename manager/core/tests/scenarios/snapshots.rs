@@ -89,6 +89,16 @@ fn a_former_primary_moves_its_files_into_a_snapshot() {
 }
 
 #[test]
+fn a_removed_primary_that_joins_again_keeps_its_files_in_place() {
+    // The markers may be reported before the volumes, by which the leader recognizes the machine.
+    let joins_again = "down a\nremove-node a\nnode back hostname=a\nback has-removed-disk\nplan";
+    assert_eq!(
+        snapshots_after(&[FIRST_DAY, joins_again, "volumes back data\nwork"]),
+        "b: daily 1, Ancestor"
+    );
+}
+
+#[test]
 fn moves_do_not_push_out_the_daily_snapshots() {
     let moves = "write data\nmv data b\nwork\nwrite data\nmv data a\nwork\n".repeat(3);
     expect![[r#"

@@ -134,6 +134,11 @@ fn next_stray(
     node: NodeId,
     inventory: &Inventory,
 ) -> Option<SnapshotChange> {
+    // This plan may record the same files. If so, its changes run this stage again.
+    if draft.changes_volumes() {
+        return None;
+    }
+
     let state = draft.state;
     let is_stray = |it: &&VolumeName| state.is_stray_on(node, it);
     let stray = BTreeSet::from_iter(inventory.lineages.keys().filter(is_stray).cloned());

@@ -10,6 +10,8 @@
 //! b restarts      the agent reports only what is on its disk
 //! a saves-image   a user copies the node's disk
 //! a old-image     the node starts from that copy, or else with an empty disk
+//! c has-removed-disk
+//!                 the node has the disk of a node that was removed
 //! work            the leader and all nodes that are up finish what they have to do
 //! ```
 
@@ -77,6 +79,16 @@ impl World {
                 let run = self.disk(node).run;
                 let image = self.disks.images.remove(&node).unwrap_or_default();
                 *self.disk(node) = Disk { run, ..image };
+                self.restart_agent(node);
+            }
+            [node, "has-removed-disk"] => {
+                let mut nodes = self.disks.of_nodes.keys();
+                let removed = *nodes
+                    .find(|it| self.state.node(**it).is_none())
+                    .expect("a node");
+
+                let node = self.node(node).id;
+                *self.disk(node) = self.disk(removed).clone();
                 self.restart_agent(node);
             }
             ["work"] => self.work(),
