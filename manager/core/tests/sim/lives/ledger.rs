@@ -32,8 +32,8 @@ pub(super) struct Ledger {
     running: BTreeSet<(NodeId, String)>,
     /// The tasks on unreachable nodes whose data the owner has replaced anyway.
     abandoned: BTreeSet<TaskId>,
-    /// The owner has agreed to a question about a second writer on the same node.
-    pub(super) may_share: bool,
+    /// The pairs of stacks and containers that the owner has allowed to share data on a node.
+    sharing: BTreeSet<[String; 2]>,
     /// A primary has failed whose data had to fail over by itself.
     pub(super) has_expected_failover: bool,
     /// What has happened, as commands and comments.
@@ -136,6 +136,15 @@ impl Ledger {
             .push(Statement::GoesBackTo(history.current()));
         history.states.push((now, state));
         self.split_groups();
+    }
+
+    /// Takes note of the owner's yes. Each name is that of a stack, a service or a container.
+    pub(super) fn allow_sharing(&mut self, one: &str, other: &str) {
+        self.sharing.insert(pair_of_owners(one, other));
+    }
+
+    fn may_share(&self, one: &str, other: &str) -> bool {
+        self.sharing.contains(&pair_of_owners(one, other))
     }
 
     fn history(&mut self, volume: &VolumeName) -> &mut History {
@@ -258,7 +267,7 @@ impl Life {
                 let mut others = seen.iter().filter(|(_, _, it)| *it == volume);
                 let conflict = others.find(|(other_node, other, _)| {
                     if other_node == node {
-                        !self.ledger.may_share
+                        !self.ledger.may_share(&writer.container, &other.container)
                     } else {
                         is_own(*node, writer) && is_own(*other_node, other)
                     }
@@ -335,8 +344,12 @@ impl Life {
         let rows = Vec::from_iter(volumes_of(writer).zip(first_row..));
         let now = self.world.now;
 
+        // The owner has taken an abandoned volume out of its group.
+        let mut transaction = rows.clone();
+        transaction.retain(|(volume, _)| !self.is_abandoned(node, writer, volume));
+
         for (volume, row) in &rows {
-            self.ledger.transactions.push(rows.clone());
+            self.ledger.transactions.push(transaction.clone());
             self.card(node).add_row(volume, *row, now);
 
             let is_abandoned = self.is_abandoned(node, writer, volume);
@@ -374,4 +387,13 @@ impl Life {
 
 fn volumes_of(writer: &RunningWriter) -> impl Iterator<Item = VolumeName> {
     writer.mounts.iter().map(|it| VolumeName::new(&it.source))
+}
+
+/// A task and a service belong to the stack with which their name begins.
+fn pair_of_owners(one: &str, other: &str) -> [String; 2] {
+    let owner = |name: &str| name.split('_').next().unwrap_or(name).to_owned();
+
+    let mut pair = [owner(one), owner(other)];
+    pair.sort();
+    pair
 }

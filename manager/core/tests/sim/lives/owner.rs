@@ -500,13 +500,15 @@ impl Life {
 
         self.follow_membership();
         self.agree_to(&risks::of_changes(&before, &changes));
-        self.ledger.may_share |= accepts_other_writer(&changes);
+        self.allow_accepted_containers(&changes);
         if let ["stack" | "service", "rollback", given] = words[..] {
-            self.ledger.may_share |= has_second_writers(&before, changes, given);
+            self.allow_second_writers(&before, changes, given);
         }
         // Its later step may bring back a database beside that of the other stack.
-        self.ledger.may_share |= words.contains(&"--with-data")
-            && !stacks::services(&before, &super::file::name("other")).is_empty();
+        let has_other_stack = !stacks::services(&before, &super::file::name("other")).is_empty();
+        if words.contains(&"--with-data") && has_other_stack {
+            self.ledger.allow_sharing("shop", "other");
+        }
         if let ["volume", "create", _, node, volume] = words[..] {
             let node = before.node_named(node).expect("it was accepted").id;
             self.world.machine_mut(node).engine.add_volume(volume);
@@ -610,11 +612,39 @@ impl Life {
         // The owner has agreed to share the data only if skep has asked.
         if !decision.risks.is_empty() {
             let preview = StackPlan::preview(&before, &spec, &mut ids)?.changes;
-            self.ledger.may_share |= has_second_writers(&before, preview, stack);
-            self.ledger.may_share |= accepts_other_writer(&decision.changes);
+            self.allow_second_writers(&before, preview, stack);
+            self.allow_accepted_containers(&decision.changes);
         }
         self.world.request(decision.changes);
         Ok(())
+    }
+
+    fn allow_accepted_containers(&mut self, changes: &[Change]) {
+        for change in changes {
+            if let Change::Volume(VolumeChange::AcceptWriter { service, container }) = change {
+                self.ledger.allow_sharing(service.as_str(), container);
+            }
+        }
+    }
+
+    /// Allows what skep has asked about for the services whose name begins with `given`.
+    fn allow_second_writers(&mut self, before: &State, changes: Vec<Change>, given: &str) {
+        let Ok(after) = before.dry_run(changes) else {
+            return;
+        };
+        let names = after.active_services().map(|it| it.spec.name.clone());
+        let request = writers::Request {
+            before,
+            after: &after,
+            declared: &names.filter(|it| it.as_str().starts_with(given)).collect(),
+        };
+
+        for found in request.second_writers(&BTreeMap::new()) {
+            if let writers::OtherWriter::Service(other) = found.other {
+                self.ledger
+                    .allow_sharing(found.service.as_str(), other.as_str());
+            }
+        }
     }
 
     fn back_up(&mut self) {
@@ -858,27 +888,6 @@ impl Life {
             self.ledger.story.push(line);
         }
     }
-}
-
-/// Whether the owner has said yes to a container outside the cluster that writes to the same data.
-fn accepts_other_writer(changes: &[Change]) -> bool {
-    let mut changes = changes.iter();
-    changes.any(|it| matches!(it, Change::Volume(VolumeChange::AcceptWriter { .. })))
-}
-
-/// The owner says yes to sharing with another stack, but means a stack to have one database.
-/// `given` is the name of a stack or of a service.
-fn has_second_writers(before: &State, changes: Vec<Change>, given: &str) -> bool {
-    let Ok(after) = before.dry_run(changes) else {
-        return false;
-    };
-    let names = after.active_services().map(|it| it.spec.name.clone());
-    let request = writers::Request {
-        before,
-        after: &after,
-        declared: &names.filter(|it| it.as_str().starts_with(given)).collect(),
-    };
-    !request.second_writers(&BTreeMap::new()).is_empty()
 }
 
 /// Returns the commands that `skep why` prints, and those for the services that it points to.
