@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// A report may have been on its way for this long. A standby must never seem newer than it is.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// No recovered state lacks more epochs. Without a limit, a hostile node could use them all up.
+const FORGOTTEN_EPOCHS_MAX: u64 = 1 << 20;
 
 /// The time of a standby's last sync. It can be earlier than the start of cluster time, which stops
 /// while no manager runs.
@@ -179,7 +181,8 @@ impl ReportedState {
             .map(SnapshotContent::epoch)
             .chain(markers.map(|it| it.epoch));
 
-        let last = epochs.max().unwrap_or(0);
-        state.next_epoch().max(last.saturating_add(1))
+        let next = state.next_epoch();
+        let last = epochs.filter(|it| *it < next + FORGOTTEN_EPOCHS_MAX).max();
+        next.max(last.map_or(0, |it| it + 1))
     }
 }
