@@ -454,11 +454,11 @@ fn describe_loss(
     group: &VolumeGroup,
     chosen: &failover::Candidate<'_>,
 ) -> String {
-    let names = list(&chosen.standby.volumes);
+    let name = group.name();
     let primary = draft.state.holder_name(group.name(), group.primary);
     let loss = display_duration(failover_loss(draft, group, chosen));
     let mut text = format!(
-        "{names} loses the changes after {}",
+        "{name} loses the changes after {}",
         rfc3339(chosen.synced.wall)
     );
 
