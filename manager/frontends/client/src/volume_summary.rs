@@ -3,8 +3,8 @@
 use crate::docker_json::holder_state;
 use common::formats::units::{display_age, display_bytes};
 use common::status::volume::{
-    CopyState, CopyView, HolderRole, HolderState, HolderView, NodePresence, SnapshotView,
-    VolumeView,
+    CopyState, CopyView, HolderRole, HolderState, HolderView, NodePresence, SnapshotStatus,
+    SnapshotView, VolumeView,
 };
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -15,20 +15,18 @@ pub fn primary(volume: &VolumeView) -> String {
 
 /// Leaves out the standbys.
 pub fn other_copies(volume: &VolumeView) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for snapshot in &volume.snapshots {
+        if snapshot.kind != SnapshotView::OF_STANDBY && snapshot.status != SnapshotStatus::Missing {
+            *counts.entry(&snapshot.node_name).or_default() += 1;
+        }
+    }
+
     let others = volume
         .holders
         .iter()
         .filter(|it| it.role == HolderRole::Other);
     let mut texts: Vec<String> = others.map(node).collect();
-
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for snapshot in volume
-        .snapshots
-        .iter()
-        .filter(|it| it.kind != SnapshotView::OF_STANDBY)
-    {
-        *counts.entry(&snapshot.node_name).or_default() += 1;
-    }
     texts.extend(counts.iter().map(|(node, count)| {
         format!(
             "{node} ({count} snapshot{})",
