@@ -25,6 +25,7 @@ use crate::engine::docker::Docker;
 use crate::engine::mount_namespace::in_host_namespace;
 use crate::engine::mount_points::{MountPoints, has_data};
 use crate::transfer::Peers;
+use crate::usage::sampler::Targets;
 use crate::waiting::send_if_new;
 use agent_core::container::ContainerId;
 use common::backup::BackupJob;
@@ -82,9 +83,18 @@ pub(crate) struct Context {
     pub(crate) data_dir: PathBuf,
     pub(crate) run_dir: PathBuf,
     pub(crate) inventory: Inventory,
+    pub(crate) tasks: watch::Receiver<Targets>,
 }
 
 impl Context {
+    fn is_task(&self, container: &ContainerId) -> bool {
+        self.tasks
+            .borrow()
+            .running
+            .iter()
+            .any(|(_, it)| it == container)
+    }
+
     /// Returns the mount point of the disk on which the path belongs, if that is not mounted.
     async fn find_unmounted(&self, path: &Path) -> Option<PathBuf> {
         let mount_points = MountPoints::at(&self.data_dir);

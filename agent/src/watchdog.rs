@@ -8,6 +8,7 @@ mod process;
 mod register;
 mod shutdown;
 
+pub(crate) use container_processes::kill_all;
 pub(crate) use process::run_if_requested;
 pub(crate) use shutdown::{WatchdogError, end_all};
 

@@ -157,6 +157,7 @@ fn start_replications(wiring: &Wiring<'_>, docker: &Docker, peers: &Peers) -> Re
         peers: peers.clone(),
         data_dir: config.data_dir.clone(),
         run_dir: config.run_dir.clone(),
+        tasks: channels.sampled.subscribe(),
     };
     let reports = channels.replications.clone();
     Replications::new(scope.clone(), context, reports, channels.primary.clone())

@@ -18,6 +18,8 @@ use super::{Context, Orders, on_host_thread};
 use crate::engine::EngineError;
 use crate::engine::docker::{RunningMount, Writer, look_into};
 use crate::transfer::REQUEST_BYTES_MAX;
+use crate::watchdog;
+use agent_core::container::ContainerId;
 use agent_core::replication::too_busy::TooBusy;
 use common::formats::units::display_bytes;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, ReplicationWork};
@@ -29,6 +31,7 @@ use proto::v1::{self, from_volume_source, to_volume_source};
 use protocol::{FromProcess, Setup, SourceVolume, ToProcess};
 use runtime::child_process;
 use runtime::supervisor::{OnFailure, Scope};
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -46,6 +49,8 @@ use tonic::{Request, Response, Status, Streaming};
 const ORDER_WAIT: Duration = Duration::from_secs(10);
 /// An engine that hangs must not use up the time for a last sync.
 const ENGINE_WAIT: Duration = Duration::from_secs(5);
+/// A process that takes longer fails this attempt at a last sync, and the target tries again.
+const KILLED_END_WITHIN: Duration = Duration::from_secs(1);
 const CONTENT_BYTES_MAX: usize = 64 << 10;
 const MESSAGES_MAX: usize = 4;
 
@@ -413,8 +418,28 @@ impl Connection {
                 .map(|it| it.name));
         }
 
+        self.kill_stuck_tasks().await?;
+        Ok(self.writers_in_kernel().await?.pop_first().map(|it| it.0))
+    }
+
+    /// The leader has ordered the tasks to stop, which takes an engine. Another node is about to
+    /// start them, so they end as they would with a lease. Other containers are not skep's to kill.
+    async fn kill_stuck_tasks(&self) -> Result<(), SourceError> {
+        let mut stuck = Vec::from_iter(self.writers_in_kernel().await?);
+        stuck.retain(|id| self.context.is_task(id));
+        if stuck.is_empty() {
+            return Ok(());
+        }
+
+        tracing::warn!(containers = ?stuck, "killing the tasks that the engine does not stop");
+        on_host_thread(move || watchdog::kill_all(&stuck)).await?;
+        tokio::time::sleep(KILLED_END_WITHIN).await;
+        Ok(())
+    }
+
+    async fn writers_in_kernel(&self) -> Result<BTreeSet<ContainerId>, SourceError> {
         let paths = self.paths.clone();
-        Ok(on_host_thread(move || containers::find_writer(&paths)).await??)
+        Ok(on_host_thread(move || containers::find_writers(&paths)).await??)
     }
 
     async fn follow_process(&self, from_process: OwnedReadHalf) -> Result<(), SourceError> {

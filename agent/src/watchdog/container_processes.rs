@@ -5,7 +5,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::{errno::Errno, unistd::Pid};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Killed {
+pub(crate) enum Killed {
     /// The container has no processes.
     Gone,
     /// Processes were killed and may take a moment to exit.
@@ -26,7 +26,7 @@ impl Killed {
 }
 
 /// Kills all processes of these containers, without the container engine.
-pub(super) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
+pub(crate) fn kill_all(containers: &[ContainerId]) -> Vec<Killed> {
     let mut killed = vec![Killed::Gone; containers.len()];
     let Ok(processes) = std::fs::read_dir("/proc") else {
         return vec![Killed::Forbidden; containers.len()];

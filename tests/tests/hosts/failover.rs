@@ -193,6 +193,23 @@ fn an_engine_that_stops_or_hangs_costs_no_commit() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_failover_by_hand_stops_the_task_that_a_hung_engine_does_not() {
+    let lab = boot("hung-engine", 3);
+    form(&lab, 1);
+    let ledger = deploy(&lab, "{every: 2s}");
+    let primary = ledger.primary().expect("it has a primary");
+
+    primary.freeze_engine();
+    wait_for_status(&lab, lab.host(1), "skep volume failover");
+    skep(&lab, "volume failover --yes app_rows").ok();
+
+    wait_for_run(&lab, &ledger, 2);
+    assert_no_loss(&ledger);
+    primary.thaw_engine();
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_standby_checks_its_files_and_its_disks_although_the_data_is_idle() {
     let lab = boot("lost-standby", 3);
     form(&lab, 1);

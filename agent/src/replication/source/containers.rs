@@ -1,5 +1,7 @@
 //! Finds the containers that write to a volume without asking the engine, which may be hung.
 
+use agent_core::container::ContainerId;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -14,8 +16,9 @@ struct Mount {
     is_writable: bool,
 }
 
-/// Returns the ID of a running container with a writable mount at or below one of the paths.
-pub(super) fn find_writer(paths: &[PathBuf]) -> io::Result<Option<String>> {
+/// Returns the running containers with a writable mount at or below one of the paths.
+pub(super) fn find_writers(paths: &[PathBuf]) -> io::Result<BTreeSet<ContainerId>> {
+    let mut writers = BTreeSet::new();
     let own_mounts = parse(&fs::read_to_string("/proc/thread-self/mountinfo")?);
 
     for process in fs::read_dir("/proc")? {
@@ -28,10 +31,10 @@ pub(super) fn find_writer(paths: &[PathBuf]) -> io::Result<Option<String>> {
 
         let mounts = parse(&fs::read_to_string(process.join("mountinfo")).unwrap_or_default());
         if paths.iter().any(|it| writes_to(&mounts, it, &own_mounts)) {
-            return Ok(Some(id.to_owned()));
+            writers.insert(ContainerId(id.to_owned()));
         }
     }
-    Ok(None)
+    Ok(writers)
 }
 
 /// The control group of a container has its ID in its name.
