@@ -29,6 +29,9 @@ pub(crate) struct Inventory {
     ordered: watch::Sender<BTreeSet<SnapshotId>>,
 }
 
+/// Changes whenever the inventory is read again.
+pub(super) type Refreshes = watch::Receiver<BTreeSet<SnapshotId>>;
+
 #[derive(Serialize, Deserialize)]
 struct KnownVolume {
     name: VolumeName,
@@ -63,12 +66,16 @@ impl Inventory {
         self.ordered.send_modify(|_| {});
     }
 
+    pub(super) fn refreshes(&self) -> Refreshes {
+        self.ordered.subscribe()
+    }
+
     /// Returns the task that reports what it finds after each refresh.
     pub(super) fn report(
         &self,
         reports: watch::Sender<Reports>,
     ) -> impl Future<Output = ()> + use<> {
-        let mut ordered = self.ordered.subscribe();
+        let mut ordered = self.refreshes();
         let links = self.links();
 
         async move {

@@ -11,6 +11,7 @@ mod storage;
 pub(super) use places::has_begun_installing;
 pub(super) use storage::create_folder_of;
 
+use super::inventory::Refreshes;
 use super::{Context, FREE_BYTES_MIN, Report, Reports, describe};
 use crate::engine::EngineError;
 use agent_core::replication::too_busy::TooBusy;
@@ -103,6 +104,7 @@ pub(super) struct Target {
     scope: Scope,
     context: Context,
     orders: watch::Receiver<ReplicationOrder>,
+    refreshes: Refreshes,
     reports: watch::Sender<Reports>,
     installing: Arc<Mutex<()>>,
     storage: Storage,
@@ -131,6 +133,7 @@ impl Target {
     ) -> Target {
         let storage = Storage::new(&context, orders.borrow().id);
         Target {
+            refreshes: context.inventory.refreshes(),
             scope,
             context,
             orders,
@@ -157,7 +160,7 @@ impl Target {
                     self.report.report.is_done = true;
                     self.report.report.failure = None;
                     self.publish();
-                    drop(self.orders.changed().await);
+                    self.wait_for_work(&order).await;
                 }
                 Err(TargetError::Interrupted) => {}
                 Err(error) => {
@@ -172,6 +175,14 @@ impl Target {
 
         self.reports
             .send_modify(|all| drop(all.of_orders.remove(&id)));
+    }
+
+    /// A new snapshot may let an older one expire, so the node then confirms again what it keeps.
+    async fn wait_for_work(&mut self, done: &ReplicationOrder) {
+        tokio::select! {
+            _ = self.orders.changed() => {}
+            Ok(()) = self.refreshes.changed(), if done.work == ReplicationWork::Keep => {}
+        }
     }
 
     async fn work(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
