@@ -1,10 +1,10 @@
 //! Turns a standby or a snapshot into plain files. It needs no cluster, and changes neither.
 
-use crate::install::{copy_to, disk};
-use crate::replica::layout;
-use crate::{InstallError, Replica, ReplicaError};
+use crate::install::{archived, copy_to, disk, staged};
+use crate::{InstallError, Replica, ReplicaError, Volume};
 use common::WallTime;
 use common::time::calendar::rfc3339;
+use common::volume::VolumeName;
 use common::volume::snapshot::SnapshotContent;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,8 @@ pub enum ExportError {
     },
     #[error("the copy is being synced: try again, or stop skep on this machine first")]
     InUse,
+    #[error("the snapshot lacks {} (mount its disk)", .0.describe())]
+    Lacks(VolumeName),
     #[error(transparent)]
     Replica(#[from] ReplicaError),
     #[error(transparent)]
@@ -48,21 +50,55 @@ pub struct FoundReplica {
     pub content: SnapshotContent,
 }
 
+/// Gives access to the files of any snapshot, whether it is a replica or has ordinary folders.
+#[derive(Debug)]
+pub struct OpenSnapshot {
+    folder: PathBuf,
+    /// The checkout of a replica lasts only while that is open.
+    checkout: Option<(Replica, PathBuf)>,
+}
+
+impl OpenSnapshot {
+    pub fn open(folder: &Path) -> Result<OpenSnapshot, ReplicaError> {
+        let checkout = match Replica::open(folder) {
+            Ok(replica) => Some(replica.checkout().map(|path| (replica, path))?),
+            Err(ReplicaError::Promoted(_)) => None,
+            Err(error) => return Err(error),
+        };
+
+        let folder = folder.to_owned();
+        Ok(OpenSnapshot { folder, checkout })
+    }
+
+    /// Returns `None` if the files are missing, as on a disk that isn't mounted.
+    pub fn volume(&self, name: &str) -> Result<Option<Volume>, InstallError> {
+        let path = match &self.checkout {
+            Some((_, checkout)) => staged(checkout, name)?,
+            None => archived(&self.folder, name)?,
+        };
+
+        let name = name.to_owned();
+        Ok(path.map(|path| Volume { name, path }))
+    }
+
+    /// Deletes the checkout, whose hard links would keep files from being freed.
+    pub fn close(self) -> Result<(), InstallError> {
+        match &self.checkout {
+            Some((_, checkout)) => fs::remove_dir_all(checkout).map_err(|it| disk(checkout, it)),
+            None => Ok(()),
+        }
+    }
+}
+
 /// Copies all volumes of one replica into the new folder `to`. `replicas` has an entry for each
 /// replica, and `wanted` is the name of such an entry, or of a volume. For a volume, one replica
 /// must descend from all others.
 pub fn export(replicas: &Path, wanted: &str, to: &Path) -> Result<Exported, ExportError> {
     let found = find(replicas, wanted)?;
 
-    // The checkout lasts only while the replica is open.
-    let replica = match Replica::open(&found.folder) {
+    let snapshot = match OpenSnapshot::open(&found.folder) {
         Err(ReplicaError::InUse(_)) => return Err(ExportError::InUse),
-        Err(ReplicaError::Promoted(_)) => None,
-        opened => Some(opened?),
-    };
-    let checkout = match &replica {
-        Some(replica) => replica.checkout()?,
-        None => found.folder.join(layout::PROMOTED),
+        opened => opened?,
     };
 
     let to = fs::create_dir(to)
@@ -71,9 +107,16 @@ pub fn export(replicas: &Path, wanted: &str, to: &Path) -> Result<Exported, Expo
     let mut paths = Vec::new();
     for (position, name) in found.content.lineages.keys().enumerate() {
         let path = to.join(name.as_str().trim_start_matches('/'));
-        copy_to(&checkout, &position.to_string(), &path)?;
+        let volume = snapshot.volume(&position.to_string())?;
+        copy_to(
+            &found.folder,
+            volume.ok_or_else(|| ExportError::Lacks(name.clone()))?,
+            &path,
+        )?;
         paths.push(path);
     }
+    snapshot.close()?;
+
     let time = found.content.time;
     Ok(Exported { time, paths })
 }

@@ -107,25 +107,48 @@ pub fn check_can_archive(place: &Path) -> Result<(), InstallError> {
     Ok(())
 }
 
-/// The opposite of [`install`]: moves a volume into the snapshot in `folder`, on the same mount. If
-/// nothing is at the place, the snapshot gets an empty volume.
-pub fn archive(place: &Path, folder: &Path, name: &str) -> Result<(), InstallError> {
-    let promoted = folder.join(layout::PROMOTED);
-    create_volumes_folder(folder)?;
+/// The opposite of [`install`]: moves a volume into the snapshot in `folder`. If nothing is at the
+/// place, the snapshot gets an empty volume.
+///
+/// A rename cannot leave its mount. So the files go to `on_disk`, which is on the mount of the
+/// place. Unless that is `folder` itself, a symlink there leads to it.
+pub fn archive(
+    place: &Path,
+    folder: &Path,
+    on_disk: &Path,
+    name: &str,
+) -> Result<(), InstallError> {
+    let promoted = on_disk.join(layout::PROMOTED);
+    for volumes in [&folder.join(layout::PROMOTED), &promoted] {
+        fs::create_dir_all(volumes).map_err(|it| disk(volumes, it))?;
+    }
+
+    let link = folder.join(layout::other_disk(name));
+    if on_disk != folder && !link.is_symlink() {
+        std::os::unix::fs::symlink(on_disk, &link).map_err(|it| disk(&link, it))?;
+    }
+    sync_file_system(folder)?;
 
     if fs::exists(place).map_err(|it| disk(place, it))? {
         move_volume(place, &promoted, name)?;
     } else {
         fs::create_dir(promoted.join(name)).map_err(|it| disk(&promoted, it))?;
     }
-    sync_file_system(folder)
+    sync_file_system(on_disk)
 }
 
-/// Makes `folder` a snapshot of ordinary folders, even if these are all on other disks.
-pub fn create_volumes_folder(folder: &Path) -> Result<(), InstallError> {
-    let promoted = folder.join(layout::PROMOTED);
-    fs::create_dir_all(&promoted).map_err(|it| disk(&promoted, it))?;
-    sync_file_system(folder)
+/// Returns the files of a volume in a snapshot of ordinary folders, unless they are not there.
+pub fn archived(folder: &Path, name: &str) -> Result<Option<PathBuf>, InstallError> {
+    if let Some(files) = staged(&folder.join(layout::PROMOTED), name)? {
+        return Ok(Some(files));
+    }
+
+    let link = folder.join(layout::other_disk(name));
+    match fs::read_link(&link) {
+        Ok(on_disk) => staged(&on_disk.join(layout::PROMOTED), name),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(disk(&link, error)),
+    }
 }
 
 /// Makes a promoted replica in `folder` from copies of the volumes of a snapshot.
@@ -192,23 +215,15 @@ pub fn mount_point(path: &Path) -> Result<PathBuf, InstallError> {
     Ok(above.last().map_or(nearest, |(it, _)| it).to_owned())
 }
 
-/// Copies a volume of a snapshot to a new path, so that they share no file.
-pub(crate) fn copy_to(volumes: &Path, name: &str, path: &Path) -> Result<(), InstallError> {
-    let staged = staged(volumes, name)?.ok_or_else(|| disk(&volumes.join(name), Errno::NOENT))?;
+/// Copies a volume of the snapshot in `folder` to a new path, so that they share no file.
+pub(crate) fn copy_to(folder: &Path, volume: Volume, path: &Path) -> Result<(), InstallError> {
     Parent::create(path)?;
 
-    let temporary = temporary_folder(volumes, name, path);
-    install(
-        &copy_into(
-            &temporary,
-            vec![Volume {
-                name: name.to_owned(),
-                path: staged,
-            }],
-        )?,
-        name,
-        path,
-    )?;
+    let name = volume.name.clone();
+    let temporary = temporary_folder(&folder.join(layout::PROMOTED), &name, path);
+    let copied = copy_into(&temporary, vec![volume])?;
+
+    install(&copied, &name, path)?;
     remove_folder(&temporary)
 }
 

@@ -17,13 +17,13 @@ mod replica;
 mod sender;
 mod xattrs;
 
-pub use export::{ExportError, Exported, FoundReplica, export, list_replicas};
+pub use export::{ExportError, Exported, FoundReplica, OpenSnapshot, export, list_replicas};
 pub use format::FormatError;
 pub use format::connection::ConnectionError;
 pub use format::entry::Point;
 pub use install::{
-    InstallError, archive, check_can_archive, copy_into, create_volumes_folder, delete, install,
-    is_occupied, mount_point, promote_files, staged,
+    InstallError, archive, archived, check_can_archive, copy_into, delete, install, is_occupied,
+    mount_point, promote_files, staged,
 };
 pub use marker::{Examined, MarkedVolume};
 pub use pause::cgroup::{CgroupFreezer, thaw_after_crash};

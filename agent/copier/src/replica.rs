@@ -102,13 +102,6 @@ impl Replica {
         Self::promote_observed(folder, |_| {})
     }
 
-    /// Returns what [`Self::promote`] has returned for this folder, if that has been called.
-    pub fn promoted(folder: &Path) -> Result<Option<PathBuf>, ReplicaError> {
-        let promoted = folder.join(layout::PROMOTED);
-        let exists = std::fs::exists(&promoted).map_err(|it| ReplicaError::disk(&promoted, it))?;
-        Ok(exists.then_some(promoted))
-    }
-
     /// Like [`Self::promote`], and calls the observer after each change on the disk.
     pub fn promote_observed(
         folder: &Path,

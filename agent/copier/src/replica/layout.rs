@@ -16,14 +16,27 @@ pub(crate) const PROMOTED: &str = "volumes";
 pub(super) const NAMES: &str = "names";
 /// This record describes the promoted volumes.
 pub(super) const CONTENT: &str = "content";
-/// A snapshot of the replica, and a copy of a shared object, are here until they are complete.
+/// This folder has the files that the next snapshot can share with older ones.
+pub(super) const KEPT: &str = "kept";
+/// Kept copies, and a snapshot of the replica, are here until they are complete.
+pub(super) const NEXT_KEPT: &str = "kept.new";
 pub(super) const NEXT_SNAPSHOT: &str = "snapshot.new";
-pub(super) const NEXT_OBJECT: &str = "object.new";
+/// This record has the object after which the next snapshot has paused.
+pub(super) const KEPT_UNTIL: &str = "kept.new/until";
 /// This entry exists for a moment, to test whether the file system accepts its metadata.
 pub(super) const PROBE: &str = "probe";
 
+/// This symlink leads to the folder on another disk that has a volume of the snapshot.
+pub(crate) fn other_disk(volume: &str) -> String {
+    format!("disk-{volume}")
+}
+
 pub(super) fn object(id: ObjectId) -> String {
     format!("{OBJECTS}/{}", id.0)
+}
+
+pub(super) fn kept(id: ObjectId) -> String {
+    format!("{KEPT}/{}", id.0)
 }
 
 /// This record has the changes of a point until they are applied. With the number in its name, it

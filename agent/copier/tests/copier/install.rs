@@ -39,7 +39,7 @@ fn a_folder_and_a_file_return_from_their_snapshot() {
     let snapshot = group.outside("snapshot");
     let places = [("0", group.path("a")), ("1", group.path("settings"))];
     for (name, place) in &places {
-        copier::archive(place, &snapshot, name).unwrap();
+        copier::archive(place, &snapshot, &snapshot, name).unwrap();
         assert!(!place.exists());
     }
 
@@ -51,6 +51,23 @@ fn a_folder_and_a_file_return_from_their_snapshot() {
         }
         group.snapshot().assert_equals(&before);
     }
+}
+
+#[test]
+fn a_snapshot_finds_its_volume_on_another_disk() {
+    let group = Group::new();
+    group.write("a/file", "content");
+    let snapshot = group.outside("snapshot");
+    let on_disk = group.outside("usb/snapshot");
+
+    copier::archive(&group.path("a"), &snapshot, &on_disk, "0").unwrap();
+
+    let opened = copier::OpenSnapshot::open(&snapshot).unwrap();
+    let files = opened.volume("0").unwrap().unwrap().path;
+    assert_eq!(fs::read_to_string(files.join("file")).unwrap(), "content");
+
+    fs::rename(group.outside("usb"), group.outside("unmounted")).unwrap();
+    assert!(opened.volume("0").unwrap().is_none());
 }
 
 #[test]

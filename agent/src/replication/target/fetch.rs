@@ -3,17 +3,16 @@
 //! Afterwards it is a snapshot of ordinary folders, which shares no file with any other.
 
 use super::TargetError;
-use super::places::Place;
 use super::storage::{Storage, disk, on_host};
 use crate::replication::backups::spawn_on_host;
-use crate::replication::{Context, FREE_BYTES_MIN, name_in_copy};
+use crate::replication::{Context, FREE_BYTES_MIN, describe, name_in_copy};
 use common::SnapshotId;
 use common::backup::BackupId;
 use common::volume::VolumeName;
 use common::volume::lineage::Lineage;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder, Restore};
 use common::volume::snapshot::SnapshotContent;
-use copier::{Replica, ReplicaError};
+use copier::{OpenSnapshot, Replica, ReplicaError};
 use restic::Restic;
 use runtime::files::if_exists;
 use std::collections::BTreeMap;
@@ -59,8 +58,10 @@ pub(super) async fn download(
         }
         error = wait_for_lack_of_space(storage) => Err(error),
     };
-    if restored.is_err() {
-        drop(remove(&downloads).await);
+    if restored.is_err()
+        && let Err(error) = remove(&downloads).await
+    {
+        tracing::warn!(error = describe(&error), "cannot delete a partial download");
     }
     restored?;
 
@@ -109,7 +110,7 @@ pub(super) async fn copy(
     let mut parts = Vec::new();
     for volume in &order.volumes {
         let name = restore.saved_as.as_ref().unwrap_or(&volume.name);
-        parts.push(find_part(&snapshot, &saved, volume, name).await?);
+        parts.push(find_part(&saved, name)?);
 
         // A volume with another name begins a history of its own.
         let lineage = saved
@@ -132,26 +133,17 @@ pub(super) async fn copy(
 /// Where a snapshot has the files of a volume.
 struct Part {
     name: VolumeName,
-    /// The volume itself, or the one that it is inside of.
-    outer: Place,
+    /// The position of the volume itself, or of the one that it is inside of.
+    position: usize,
     path_inside: PathBuf,
 }
 
-async fn find_part(
-    snapshot: &Storage,
-    saved: &SnapshotContent,
-    volume: &ReplicatedVolume,
-    name: &VolumeName,
-) -> Result<Part, TargetError> {
+fn find_part(saved: &SnapshotContent, name: &VolumeName) -> Result<Part, TargetError> {
     for (position, outer) in saved.lineages.keys().enumerate() {
         if let Ok(path_inside) = Path::new(name.as_str()).strip_prefix(outer.as_str()) {
-            let outer = ReplicatedVolume {
-                name: outer.clone(),
-                ..volume.clone()
-            };
             return Ok(Part {
                 name: name.clone(),
-                outer: snapshot.place(position, &outer).await?,
+                position,
                 path_inside: path_inside.to_owned(),
             });
         }
@@ -160,32 +152,20 @@ async fn find_part(
 }
 
 fn copy_parts(from: &Path, parts: &[Part], to: &Path) -> Result<(), TargetError> {
-    let replica = match Replica::open(from) {
-        Err(ReplicaError::Promoted(_)) => None,
-        opened => Some(opened?),
-    };
-    let checkout = replica.as_ref().map(Replica::checkout).transpose()?;
+    let snapshot = OpenSnapshot::open(from)?;
 
     let mut volumes = Vec::new();
     for (position, part) in parts.iter().enumerate() {
-        let found = match &checkout {
-            Some(checkout) => part.outer.in_checkout(checkout)?,
-            None => part.outer.in_snapshot(from)?,
-        };
+        let found = snapshot.volume(&name_in_copy(part.position))?;
+        let mut volume = found.ok_or_else(|| TargetError::Missing(part.name.clone()))?;
 
-        let mut path = found.ok_or_else(|| TargetError::Missing(part.name.clone()))?;
-        path.extend(&part.path_inside);
-        volumes.push(copier::Volume {
-            name: name_in_copy(position),
-            path,
-        });
+        volume.name = name_in_copy(position);
+        volume.path.extend(&part.path_inside);
+        volumes.push(volume);
     }
 
     copier::copy_into(to, volumes)?;
-    match checkout {
-        Some(checkout) => fs::remove_dir_all(&checkout).map_err(disk(&checkout)),
-        None => Ok(()),
-    }
+    Ok(snapshot.close()?)
 }
 
 /// The size may be unknown, and restic may fill the holes of files.

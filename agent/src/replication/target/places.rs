@@ -38,22 +38,6 @@ pub(in crate::replication) fn has_begun_installing(folder: &Path) -> bool {
 }
 
 impl Place {
-    /// Returns the volume's files in a snapshot of ordinary folders, unless they are not there.
-    pub(super) fn in_snapshot(&self, folder: &Path) -> Result<Option<PathBuf>, TargetError> {
-        for folder in [folder, &self.folder_on_disk] {
-            if let Some(promoted) = Replica::promoted(folder)?
-                && let Some(files) = copier::staged(&promoted, &self.name)?
-            {
-                return Ok(Some(files));
-            }
-        }
-        Ok(None)
-    }
-
-    pub(super) fn in_checkout(&self, checkout: &Path) -> Result<Option<PathBuf>, TargetError> {
-        Ok(copier::staged(checkout, &self.name)?)
-    }
-
     pub(super) fn folder_on_disk(&self) -> &Path {
         &self.folder_on_disk
     }
@@ -176,7 +160,7 @@ impl Storage {
         Ok(places)
     }
 
-    pub(super) async fn place(
+    async fn place(
         &self,
         position: usize,
         volume: &ReplicatedVolume,
@@ -359,7 +343,7 @@ fn move_into(
     let mut missing = Vec::new();
 
     for place in places {
-        if place.in_snapshot(folder)?.is_some() {
+        if copier::archived(folder, &place.name)?.is_some() {
             continue;
         }
         copier::check_can_archive(&place.files.path)?;
@@ -380,12 +364,11 @@ fn move_into(
 
     if !missing.is_empty() {
         Replica::set_description(folder, &content)?;
-        copier::create_volumes_folder(folder)?;
     }
     for place in missing {
         let on_disk = &place.folder_on_disk;
         super::storage::create_private_folder(on_disk).map_err(disk(on_disk))?;
-        copier::archive(&place.files.path, on_disk, &place.name)?;
+        copier::archive(&place.files.path, folder, on_disk, &place.name)?;
     }
 
     let mark = folder.join(INSTALLING);
