@@ -111,8 +111,6 @@ impl Replica {
 
         if !disk.exists(layout::PROMOTED)? {
             let replica = Self::recover(disk)?;
-            // Live data shares no file with a snapshot.
-            sharing::unshare_all(&replica.store.disk)?;
             replica.checkout()?;
             description::carry_over(&replica.store.disk)?;
             disk = replica.store.disk;
@@ -124,7 +122,12 @@ impl Replica {
 
         // The objects are the same inodes as the files of the volumes. So they must be gone for
         // good before a task starts, or a later copy could write to its files.
-        for name in [layout::POINT, layout::REDO_LOG, layout::OBJECTS] {
+        for name in [
+            layout::POINT,
+            layout::REDO_LOG,
+            layout::OBJECTS,
+            layout::KEPT,
+        ] {
             disk.remove(name)?;
         }
         disk.sync_file_system()?;
@@ -135,8 +138,7 @@ impl Replica {
         if disk.exists(layout::PROMOTED)? {
             return Err(ReplicaError::Promoted(disk.root().to_owned()));
         }
-        disk.remove(layout::NEXT_SNAPSHOT)?;
-        disk.remove(layout::NEXT_OBJECT)?;
+        sharing::clean_up(&disk)?;
         Self::return_to_point(disk)
     }
 

@@ -196,7 +196,7 @@ impl Target {
         }
 
         match order.work {
-            ReplicationWork::Sync | ReplicationWork::CatchUp => {
+            ReplicationWork::Sync => {
                 self.resume(order).await?;
                 self.keep_in_sync(order).await
             }
@@ -284,13 +284,14 @@ impl Target {
             let started_at = Instant::now();
             let synced = self.sync_past_starts(order).await?;
 
-            if synced.is_consistent {
-                self.after_sync(order).await?;
-            }
+            let took = started_at.elapsed();
 
             self.report.report.is_done = true;
             if synced.is_consistent {
                 self.report.report.failure = None;
+                self.publish();
+
+                self.keep_snapshots(order).await;
                 self.publish();
             } else {
                 let too_busy = TooBusy {
@@ -301,32 +302,30 @@ impl Target {
             }
 
             // After a sync that takes most of the interval, the disks get as long for their tasks.
-            let took = started_at.elapsed();
-            let rest = order.every.saturating_sub(took).max(took.min(order.every));
+            let until_due = order.every.saturating_sub(started_at.elapsed());
+            let rest = until_due.max(took.min(order.every));
             self.sleep(rest).await?;
         }
     }
 
-    /// The replica is at a commit now, and receives nothing until the next sync.
-    async fn after_sync(&mut self, order: &ReplicationOrder) -> Result<(), TargetError> {
-        if order.work == ReplicationWork::CatchUp {
-            return self.storage.unshare().await;
-        }
+    /// Works on the snapshots that the leader has asked for, until the next sync is due. The
+    /// replica is at a commit now, and receives nothing until then.
+    async fn keep_snapshots(&mut self, order: &ReplicationOrder) {
+        let report = &mut self.report.report;
+        report.snapshot_failure = None;
+        let time = report.synced.map(|it| it.wall).unwrap_or_default();
+        let until = Instant::now() + order.every;
 
-        self.report.report.snapshot_failure = None;
-        let time = self
-            .report
-            .report
-            .synced
-            .map(|it| it.wall)
-            .unwrap_or_default();
         for id in &order.snapshots {
-            if let Err(error) = self.storage.keep_as(*id, time).await {
+            let orders = self.orders.clone();
+            let should_pause =
+                move || orders.has_changed().unwrap_or(true) || Instant::now() >= until;
+
+            if let Err(error) = self.storage.keep_as(*id, time, should_pause).await {
                 let text = format!("it keeps no further snapshot, because {}", describe(&error));
-                self.report.report.snapshot_failure = Some(text);
+                report.snapshot_failure = Some(text);
             }
         }
-        Ok(())
     }
 
     /// Repeats a sync whose pause was disturbed, as by a starting container. That is usual after a

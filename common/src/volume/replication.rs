@@ -54,8 +54,6 @@ pub struct ReplicatedVolume {
 pub enum ReplicationWork {
     /// Sync at intervals.
     Sync,
-    /// Sync at intervals, and get ready to be installed without delay.
-    CatchUp,
     /// Stay connected to the source, but don't sync.
     Pause,
     /// Sync once, after the writers have stopped.

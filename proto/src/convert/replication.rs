@@ -33,7 +33,7 @@ enums! {
     "standby.failover": v1::FailoverMode = FailoverMode { Manual Auto }
     "primary.disk": v1::DiskFailure = DiskFailure { ReadOnly Missing Unreadable }
     "order.work": v1::ReplicationWork = ReplicationWork {
-        Sync CatchUp Pause LastSync Fetch Install Archive Keep Remove
+        Sync Pause LastSync Fetch Install Archive Keep Remove
     }
     "report.failure.kind": v1::replication_failure::Kind = FailureKind {
         Temporary UnsuitableTarget NoSpace Diverged DamagedRepository

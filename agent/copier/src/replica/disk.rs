@@ -93,6 +93,16 @@ impl Disk {
         fs::exists(&path).map_err(|it| ReplicaError::disk(&path, it))
     }
 
+    /// A file that has just been removed has none.
+    pub(super) fn has_other_links(&self, name: &str) -> Result<bool, ReplicaError> {
+        let path = self.path(name);
+        match fs::symlink_metadata(&path) {
+            Ok(metadata) => Ok(metadata.nlink() > 1),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(ReplicaError::disk(&path, error)),
+        }
+    }
+
     pub(super) fn open(&self, name: &str) -> Result<DiskFile, ReplicaError> {
         let path = self.path(name);
         let opened = OpenOptions::new().read(true).write(true).open(&path);
@@ -263,9 +273,9 @@ impl DiskFile {
         Ok(metadata.len())
     }
 
-    pub(super) fn has_other_links(&self) -> Result<bool, ReplicaError> {
+    pub(super) fn allocated_bytes(&self) -> Result<u64, ReplicaError> {
         let metadata = self.file.metadata().map_err(|it| self.error(it))?;
-        Ok(metadata.nlink() > 1)
+        Ok(metadata.blocks() * 512)
     }
 
     /// Fills the buffer, with zeros beyond the end of the file.

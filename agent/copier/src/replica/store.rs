@@ -20,7 +20,6 @@ use crate::format::FormatError;
 use crate::format::block::{self, BLOCK_BYTES, BLOCKS_MAX};
 use crate::format::entry::{Manifest, ObjectId};
 use std::collections::BTreeMap;
-use std::fs;
 
 /// From this number of files on, one sync of the whole file system is faster than one for each.
 const SINGLE_SYNCS_MAX: usize = 64;
@@ -68,13 +67,8 @@ impl Store {
         self.disk
             .remove(&layout::changes(self.point_number() + 1))?;
 
-        let folder = self.disk.path(layout::OBJECTS);
-        let error = |it| ReplicaError::disk(&folder, it);
-        for entry in fs::read_dir(&folder).map_err(error)? {
-            let name = entry.map_err(error)?.file_name();
-            if let Some(id) = name.to_str().and_then(|it| it.parse().ok()).map(ObjectId)
-                && !self.sizes.contains_key(&id)
-            {
+        for id in sharing::list(&self.disk, layout::OBJECTS)? {
+            if !self.sizes.contains_key(&id) {
                 self.disk.remove(&layout::object(id))?;
             }
         }
@@ -138,9 +132,7 @@ impl Store {
             return self.disk.remove(&layout::object(id));
         }
 
-        // The sender truncates each file that it has deleted, which is no reason to copy it.
-        self.last_file = None;
-        let file = self.mark_changed(id)?;
+        let file = self.stage(id)?;
         self.staged
             .entry(id)
             .and_modify(|kept| *kept = blocks.min(*kept));
@@ -176,6 +168,11 @@ impl Store {
         self.disk.sync(layout::OBJECTS)?;
         self.disk.sync(layout::REDO_LOG)?;
 
+        // A kept copy that came back after a power cut would put old data into the next snapshot.
+        if self.disk.exists(layout::KEPT)? {
+            self.disk.sync(layout::KEPT)?;
+        }
+
         let changes_name = layout::changes(manifest.point.number);
         record::write(&self.disk, &changes_name, &changes)?;
         record::write(&self.disk, layout::NEXT_POINT, &manifest)?;
@@ -189,6 +186,7 @@ impl Store {
         for id in self.sizes.keys().chain(self.staged.keys()) {
             if !sizes.contains_key(id) {
                 self.disk.remove(&layout::object(*id))?;
+                self.disk.remove(&layout::kept(*id))?;
             }
         }
         self.sizes = sizes;
@@ -238,22 +236,15 @@ impl Store {
         self.redo_log.clear(&self.disk)
     }
 
-    /// Returns the file of an object that is about to change, and that no snapshot shares.
+    /// Marks an object as changed, and returns its file, which it creates for a new object.
     fn stage(&mut self, id: ObjectId) -> Result<DiskFile, ReplicaError> {
         if let Some((last_id, file)) = self.last_file.take()
             && last_id == id
         {
             return Ok(file);
         }
+        self.disk.remove(&layout::kept(id))?;
 
-        if self.sizes.contains_key(&id) {
-            sharing::unshare(&self.disk, &layout::object(id))?;
-        }
-        self.mark_changed(id)
-    }
-
-    /// Marks an object as changed, and returns its file, which it creates for a new object.
-    fn mark_changed(&mut self, id: ObjectId) -> Result<DiskFile, ReplicaError> {
         let exists = self.sizes.contains_key(&id) || self.staged.contains_key(&id);
         let old_blocks = block::count(self.committed_size(id));
         self.staged.entry(id).or_insert(old_blocks);

@@ -144,7 +144,7 @@ impl Cutter {
 
         let snapshot = self.mounted.join("snapshot");
         if !snapshot.exists() {
-            Replica::keep_as(&self.mounted.join("replica"), &snapshot, 0).unwrap();
+            Replica::keep_as(&self.mounted.join("replica"), &snapshot, 0, || false).unwrap();
         }
     }
 

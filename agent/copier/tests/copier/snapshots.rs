@@ -1,4 +1,4 @@
-//! A snapshot shares files with its replica, and never changes with it.
+//! A snapshot shares files with other snapshots, and never changes with its replica.
 
 use crate::support::snapshot::Snapshot;
 use crate::support::{BLOCK, Group, Random};
@@ -44,7 +44,7 @@ fn a_snapshot_stays_as_it_is_while_the_replica_goes_on() {
     let mut snapshots = Vec::new();
     for (position, change) in changes.into_iter().enumerate() {
         let folder = group.outside(&format!("snapshot-{position}"));
-        Replica::keep_as(&group.replica, &folder, 0).unwrap();
+        Replica::keep_as(&group.replica, &folder, 0, || false).unwrap();
         snapshots.push((folder, group.snapshot()));
 
         change(&group);
@@ -59,18 +59,65 @@ fn a_snapshot_stays_as_it_is_while_the_replica_goes_on() {
 }
 
 #[test]
-fn live_data_shares_no_file_with_a_snapshot() {
+fn a_replica_is_promoted_without_a_copy_and_shares_no_file_with_a_snapshot() {
     let group = filled_group();
     group.copy();
     let snapshot = group.outside("snapshot");
-    Replica::keep_as(&group.replica, &snapshot, 0).unwrap();
-    assert!(count_shared_files(&snapshot) > 0);
+    Replica::keep_as(&group.replica, &snapshot, 0, || false).unwrap();
+    assert_eq!(count_shared_files(&group.replica), 0);
 
     let promoted = Replica::promote(&group.replica).unwrap();
 
     assert_eq!(count_shared_files(&snapshot), 0);
     Snapshot::of(&promoted).assert_equals(&group.snapshot());
     Snapshot::of_replica(&snapshot).assert_equals(&group.snapshot());
+}
+
+#[test]
+fn a_snapshot_that_pauses_for_syncs_has_the_data_of_the_last_one() {
+    let group = filled_group();
+    let mut link = group.connect();
+    link.sync(&group);
+
+    let snapshot = group.outside("snapshot");
+    let mut pauses = 0;
+    loop {
+        Replica::keep_as(&group.replica, &snapshot, 0, || true).unwrap();
+        if snapshot.exists() {
+            break;
+        }
+
+        pauses += 1;
+        assert!(pauses < 10, "files that keep changing hold up the snapshot");
+
+        group.write_at("a/file", 0, &[pauses]);
+        group.write_at("b/photo", 0, &[pauses]);
+        link.sync(&group);
+    }
+    link.close().unwrap();
+
+    assert!(pauses > 1);
+    Snapshot::of_replica(&snapshot).assert_equals(&group.snapshot());
+}
+
+#[test]
+fn unchanged_files_need_space_again_only_after_their_snapshots_are_gone() {
+    let group = filled_group();
+    group.copy();
+    let needed_bytes = Replica::bytes_to_keep(&group.replica).unwrap();
+    assert!(needed_bytes > 4 * BLOCK as u64);
+
+    let snapshot = group.outside("snapshot");
+    Replica::keep_as(&group.replica, &snapshot, 0, || false).unwrap();
+    Replica::remove_unused_copies(&group.replica).unwrap();
+    assert_eq!(Replica::bytes_to_keep(&group.replica).unwrap(), 0);
+
+    fs::remove_dir_all(snapshot).unwrap();
+    Replica::remove_unused_copies(&group.replica).unwrap();
+    assert_eq!(
+        Replica::bytes_to_keep(&group.replica).unwrap(),
+        needed_bytes
+    );
 }
 
 #[test]
@@ -108,7 +155,7 @@ fn a_snapshot_that_is_being_deleted_is_no_longer_complete() {
     group.copy();
 
     let snapshot = group.outside("snapshot");
-    Replica::keep_as(&group.replica, &snapshot, 0).unwrap();
+    Replica::keep_as(&group.replica, &snapshot, 0, || false).unwrap();
     Replica::promote(&group.replica).unwrap();
 
     for folder in [&snapshot, &group.replica] {

@@ -71,13 +71,18 @@ impl Storage {
         self.describe().await
     }
 
-    /// Keeps what the standby has as another snapshot. They share their files, so the standby needs
-    /// room for a copy of them before it can take over.
-    pub(super) async fn keep_as(&self, id: SnapshotId, time: WallTime) -> Result<(), TargetError> {
+    /// Keeps what the standby has as another snapshot, or does a part of that.
+    pub(super) async fn keep_as(
+        &self,
+        id: SnapshotId,
+        time: WallTime,
+        should_pause: impl Fn() -> bool + Send + 'static,
+    ) -> Result<(), TargetError> {
         let snapshot = self.of(id);
         if snapshot.describe().await?.is_none() {
-            let size_bytes = self.describe().await?.map_or(0, |it| it.size_bytes);
-            self.check_space(FREE_BYTES_MIN.saturating_add(size_bytes))
+            let link = self.link.clone();
+            let needed_bytes = on_host(move || Ok(Replica::bytes_to_keep(&link)?)).await?;
+            self.check_space(FREE_BYTES_MIN.saturating_add(needed_bytes))
                 .await?;
 
             let link = self.link.clone();
@@ -87,18 +92,13 @@ impl Storage {
                 if !snapshot.link.is_symlink() {
                     create_link(&to, &snapshot.link)?;
                 }
-                Ok(Replica::keep_as(&from, &to, time.0)?)
+                Ok(Replica::keep_as(&from, &to, time.0, should_pause)?)
             })
             .await?;
         }
 
         self.inventory.refresh();
         Ok(())
-    }
-
-    pub(super) async fn unshare(&self) -> Result<(), TargetError> {
-        let link = self.link.clone();
-        on_host(move || Ok(Replica::unshare(&link)?)).await
     }
 
     pub(super) async fn data_root(&self) -> Result<PathBuf, TargetError> {
@@ -279,6 +279,7 @@ impl Storage {
             {
                 if_exists(fs::remove_dir_all(folder)).map_err(disk(folder))?;
             }
+            remove_unused_copies_beside(&folder)?;
             fs::remove_file(&link).map_err(disk(&link))
         })
         .await?;
@@ -343,6 +344,20 @@ pub(super) fn on_host<T: Send + 'static>(
 
 pub(super) async fn is_occupied(path: PathBuf) -> Result<bool, TargetError> {
     on_host(move || Ok(copier::is_occupied(&path)?)).await
+}
+
+/// The standby that a snapshot was taken from has a link to each of its files.
+fn remove_unused_copies_beside(snapshot: &Path) -> Result<(), TargetError> {
+    let Some(copies) = snapshot.parent().filter(|it| it.is_dir()) else {
+        return Ok(());
+    };
+
+    for folder in runtime::files::list(copies).map_err(disk(copies))? {
+        if folder.is_dir() {
+            Replica::remove_unused_copies(&folder)?;
+        }
+    }
+    Ok(())
 }
 
 fn create_link(folder: &Path, link: &Path) -> Result<(), TargetError> {

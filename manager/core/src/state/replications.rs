@@ -60,7 +60,7 @@ pub fn orders(state: &State, node: NodeId) -> Vec<ReplicationOrder> {
 
 fn of_operation(state: &State, operation: &VolumeOperation, node: NodeId) -> ReplicationOrder {
     let work = match operation.step {
-        Step::Preparing if operation.kind == OperationKind::Move => ReplicationWork::CatchUp,
+        Step::Preparing if operation.kind == OperationKind::Move => ReplicationWork::Sync,
         Step::Preparing => ReplicationWork::Fetch,
         Step::Stopping => ReplicationWork::Pause,
         Step::LastSync => ReplicationWork::LastSync,

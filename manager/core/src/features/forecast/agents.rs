@@ -184,11 +184,12 @@ impl Trial<'_> {
     fn carry_out(&mut self, order: &ReplicationOrder) -> bool {
         let real = self.before.reported.last_report_on(order.id);
         let is_source_up = self.cluster.state.is_up(order.source);
+        let is_first_step_of_move = self.cluster.state.volume_operation(order.id).is_some();
         let succeeds = match order.work {
+            ReplicationWork::Sync if is_first_step_of_move => false,
             ReplicationWork::Sync | ReplicationWork::LastSync => is_source_up,
             ReplicationWork::Install | ReplicationWork::Remove => true,
-            ReplicationWork::CatchUp
-            | ReplicationWork::Pause
+            ReplicationWork::Pause
             | ReplicationWork::Fetch
             | ReplicationWork::Archive
             | ReplicationWork::Keep => false,

@@ -171,9 +171,7 @@ impl World {
         outcome: &str,
         report: &mut ReplicationReport,
     ) -> Result<(), (FailureKind, &'static str)> {
-        use ReplicationWork::{
-            Archive, CatchUp, Fetch, Install, Keep, LastSync, Pause, Remove, Sync,
-        };
+        use ReplicationWork::{Archive, Fetch, Install, Keep, LastSync, Pause, Remove, Sync};
 
         match (order.work, outcome) {
             (Keep | Pause, _) => {}
@@ -181,7 +179,7 @@ impl World {
             (_, "cut-off") => return Err((FailureKind::Temporary, "cannot reach the primary")),
             (_, "too-busy") => return Err((FailureKind::Temporary, "it needs a longer pause")),
             (_, "full") => return Err((FailureKind::NoSpace, "the disk is full")),
-            (Sync | CatchUp | LastSync, _) => {
+            (Sync | LastSync, _) => {
                 self.sync(order)?;
                 report.synced = Some(SyncTime {
                     wall: self.wall,

@@ -251,7 +251,7 @@ impl Life {
             .content(id)
             .filter(|_| card.fault != Some(DiskFault::Missing));
 
-        let syncs = matches!(work, ReplicationWork::Sync | ReplicationWork::CatchUp);
+        let syncs = work == ReplicationWork::Sync;
         let stored_time = report.content.as_ref().and_then(|it| it.time);
         if outcome.is_ok() && (syncs || work == ReplicationWork::LastSync) {
             report.synced = Some(SyncTime {
@@ -284,9 +284,7 @@ impl Life {
     }
 
     fn do_work(&mut self, order: &ReplicationOrder) -> Result<(), Failure> {
-        use ReplicationWork::{
-            Archive, CatchUp, Fetch, Install, Keep, LastSync, Pause, Remove, Sync,
-        };
+        use ReplicationWork::{Archive, Fetch, Install, Keep, LastSync, Pause, Remove, Sync};
 
         match (self.card(order.target).fault, order.work) {
             (None, _)
@@ -299,7 +297,7 @@ impl Life {
         }
 
         match order.work {
-            Sync | CatchUp | LastSync => self.sync(order),
+            Sync | LastSync => self.sync(order),
             Fetch => self.fetch(order),
             Install => self.install(order),
             Archive => self.archive(order),
