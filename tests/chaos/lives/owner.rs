@@ -117,9 +117,11 @@ impl<'a> Life<'a> {
             .primary(self.file.rows)
             .context("there is no primary")?;
         let managers = self.view.managers();
-        let survivor = managers
+        let standby = self.board(Which::Standby);
+        let others = managers
             .iter()
-            .find(|it| **it != primary && self.view.is_ready(**it));
+            .filter(|it| **it != primary && self.view.is_ready(**it));
+        let survivor = others.max_by_key(|it| **it == standby);
         let survivor = *survivor.context("no other board is a manager")?;
         ensure!(managers.len() > 1, "the quorum would survive");
 
