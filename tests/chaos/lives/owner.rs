@@ -248,35 +248,48 @@ impl<'a> Life<'a> {
 
     /// Takes note of what skep has said about a failover or a restore.
     fn note_statements(&mut self, command: &str, output: &Output) {
-        for line in output.stderr.lines() {
-            if SPLITS.iter().any(|it| line.contains(it)) {
-                self.ledger.history.split_group();
-            }
-            let Some(volume) = source_in(line) else {
-                continue;
-            };
+        let lines = || output.stderr.lines();
+        if SPLITS.iter().any(|it| output.stderr.contains(it)) {
+            self.ledger.history.split_group();
+        }
 
-            let mut snapshots = list(self.view.volume(volume), "Snapshots");
-            let chosen = snapshots.find(|it| command.ends_with(text(it, "ID")));
-            let statement = match chosen {
-                // Only a standby can change before it's restored.
-                Some(snapshot)
-                    if line.contains(" goes back to ") && snapshot["Kind"] != "standby" =>
-                {
-                    self.rows_in_snapshot(snapshot, volume)
-                        .map(Statement::Exactly)
-                }
-                _ => time_after(line, " goes back to ")
-                    .or_else(|| time_after(line, " loses the changes after "))
-                    .map(Statement::Since),
-            };
+        // A failover lists its volumes in one line, and states its loss in a later one.
+        let failovers = lines().filter(|it| it.contains(" as the primary of "));
+        let losses = lines().filter_map(|it| time_after(it, " loses the changes after "));
+        for (line, time) in failovers.zip(losses) {
+            self.note_for_group(line, Statement::Since(time));
+        }
 
-            if let Some(statement) = statement {
-                self.note_replacement(volume, statement);
-                if !line.contains("uploads") {
-                    self.ledger.history.split_group();
-                }
+        for line in lines().filter(|it| it.contains(" goes back to ")) {
+            if let Some(statement) = self.restored(command, line) {
+                self.note_for_group(line, statement);
             }
+        }
+    }
+
+    /// A backup can't be read here, and a standby can change before it's restored. For these two,
+    /// the stated time counts.
+    fn restored(&self, command: &str, line: &str) -> Option<Statement> {
+        let volume = source_in(line)?;
+        let snapshots = list(self.view.volume(volume), "Snapshots");
+        let mut immutable = snapshots.filter(|it| it["Kind"] != "standby");
+
+        match immutable.find(|it| command.ends_with(text(it, "ID"))) {
+            Some(chosen) => self
+                .rows_in_snapshot(chosen, volume)
+                .map(Statement::Exactly),
+            None => time_after(line, " goes back to ").map(Statement::Since),
+        }
+    }
+
+    /// `line` lists the volumes that the statement is about.
+    fn note_for_group(&mut self, line: &str, statement: Statement) {
+        let volume = source_in(line);
+        if volume.is_none() || !line.contains("uploads") {
+            self.ledger.history.split_group();
+        }
+        if let Some(volume) = volume {
+            self.note_replacement(volume, statement);
         }
     }
 
