@@ -296,14 +296,18 @@ impl<'a> Life<'a> {
     fn note_replacement(&mut self, volume: &str, statement: Statement) {
         self.ledger.history.note(volume, statement);
 
-        let is_unreachable = |it: &usize| {
-            !self.lab.host(*it).is_on()
-                || self.pulled_cables.contains(it)
-                || !self.view.is_ready(*it)
-        };
-        if let Some(primary) = self.view.primary(volume).filter(is_unreachable) {
+        if let Some(primary) = self.view.primary(volume)
+            && self.is_unreachable(primary)
+        {
             self.ledger.history.abandon(volume, primary);
         }
+    }
+
+    /// A board without an engine is down too, but its agent can still stop the writers.
+    fn is_unreachable(&self, board: usize) -> bool {
+        let host = self.lab.host(board);
+        let is_silent = || !self.view.is_ready(board) && host.engine_answers();
+        !host.is_on() || self.pulled_cables.contains(&board) || is_silent()
     }
 
     fn type_remedy(&mut self, command: &str) -> Played {
