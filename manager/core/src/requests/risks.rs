@@ -14,7 +14,7 @@ use common::config::ConfigKind;
 use common::image::ImageRef;
 use common::node::{Availability, Node};
 use common::service::update::UpdateState;
-use common::service::{Mode, Service, ServicePhase, ServiceSpec};
+use common::service::{Mode, PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
 use common::volume::{PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, ServiceId};
@@ -244,19 +244,26 @@ pub fn of_resolved_images(state: &State, specs: &[ServiceSpec]) -> Vec<Risk> {
 
         let mut versions = service.history.iter().rev();
         let version = versions.find(|it| it.spec.task.container.image == *image)?;
-        let is_rollback = service.update.as_ref().is_some_and(|it| {
-            use UpdateState::{RollbackPaused, RolledBack, RollingBack};
-            matches!(it.state, RollingBack | RollbackPaused | RolledBack)
-        });
-        let was_rolled_back = is_rollback && version.number + 1 == service.number
-            || was_rolled_back_with_stack(state, spec);
 
-        (version.has_failed || was_rolled_back).then(|| Risk::RejectedImage {
-            service: spec.name.clone(),
-            tag,
+        (version.has_failed || was_rolled_back(state, service, version)).then(|| {
+            Risk::RejectedImage {
+                service: spec.name.clone(),
+                tag,
+            }
         })
     };
     specs.iter().filter_map(risk).collect()
+}
+
+/// Whether the service has left this version by a rollback, alone or with its stack.
+pub(crate) fn was_rolled_back(state: &State, service: &Service, version: &PreviousVersion) -> bool {
+    let is_rollback = service.update.as_ref().is_some_and(|it| {
+        use UpdateState::{RollbackPaused, RolledBack, RollingBack};
+        matches!(it.state, RollingBack | RollbackPaused | RolledBack)
+    });
+
+    is_rollback && version.number + 1 == service.number
+        || was_rolled_back_with_stack(state, &version.spec)
 }
 
 /// Whether a rollback has followed the last version of the stack with the image of this spec.

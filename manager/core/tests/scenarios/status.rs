@@ -297,3 +297,28 @@ fn an_update_without_room_says_what_is_missing() {
         "#]],
     );
 }
+
+#[test]
+fn a_version_that_a_user_has_rolled_back_is_no_remedy() {
+    let remedies_after = |commands| {
+        let crashes = "db.1 failed\nadvance 10s\nplan\n".repeat(3);
+        crate::world::last_output(&format!(
+            "node a
+             service db replicas=1 volume=data
+             settle
+             volumes a data
+             update db image=db:2
+             settle
+             advance 1m
+             settle
+             {commands}
+             {crashes}remedies db"
+        ))
+    };
+
+    let upgraded = remedies_after("plan");
+    assert!(upgraded.contains("skep service rollback"), "{upgraded}");
+
+    let undone = remedies_after("rollback db\nsettle\nadvance 1m\nsettle");
+    assert!(!undone.contains("skep service rollback"), "{undone}");
+}

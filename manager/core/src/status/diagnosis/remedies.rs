@@ -244,11 +244,16 @@ impl Remedies<'_> {
         self.service.spec.name.to_string()
     }
 
+    /// A version that a user has rolled back is no remedy. It may ruin the data a second time.
     fn rollback(&self) -> Option<Remedy> {
+        let state = self.view.state;
         let service = self.name();
-        let to = requests::roll_back(self.view.state, &service, None)
-            .ok()?
-            .to;
+        let to = requests::roll_back(state, &service, None).ok()?.to;
+
+        let version = self.service.history.iter().find(|it| it.number == to)?;
+        if requests::risks::was_rolled_back(state, self.service, version) {
+            return None;
+        }
         Some(RemedyAction::RollBack { service }.remedy(format!("return to version {to}")))
     }
 
