@@ -454,7 +454,7 @@ fn describe_loss(
     group: &VolumeGroup,
     chosen: &failover::Candidate<'_>,
 ) -> String {
-    let name = group.name();
+    let name = volume_groups::main_volume(&chosen.standby.volumes);
     let primary = draft.state.holder_name(group.name(), group.primary);
     let loss = display_duration(failover_loss(draft, group, chosen));
     let mut text = format!(
@@ -470,7 +470,10 @@ fn describe_loss(
             None => format!(", {loss} ago"),
         };
     }
-    if failover::does_agent_answer(draft, group.primary) {
+
+    let failure = standbys::failure(draft, chosen.standby);
+    let has_diverged = failure.is_some_and(|it| it.kind == FailureKind::Diverged);
+    if failover::does_agent_answer(draft, group.primary) && !has_diverged {
         text += &format!(", unless a last sync from {primary} succeeds");
     }
     text

@@ -393,6 +393,15 @@ fn a_primary_that_joins_again_without_its_marker_does_not_overwrite_the_standby(
 }
 
 #[test]
+fn a_standby_that_has_stopped_syncing_does_not_take_over_by_itself() {
+    let diverged = "a old-image\nb synced\nplan\nb cut-off\nplan";
+    assert_eq!(
+        with_automatic_failover(&format!("{diverged}\ndown a\nplan\nadvance 5m")),
+        "data on b: Standby"
+    );
+}
+
+#[test]
 fn no_task_starts_in_an_empty_folder_that_has_replaced_the_one_with_a_standby() {
     let health_after = |accident| {
         last_output(&format!(

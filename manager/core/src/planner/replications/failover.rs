@@ -49,7 +49,7 @@ pub(crate) enum Obstacle {
     Migration { service: Name },
     #[error("no standby is complete and on a node that is up")]
     NoStandby,
-    #[error("the standby was more than {} behind", display_duration(*limit))]
+    #[error("the standby had stopped syncing, or was more than {} behind", display_duration(*limit))]
     TooOld { limit: Duration },
     #[error("{node} {cause}")]
     Unsuitable { node: String, cause: Unsuitable },

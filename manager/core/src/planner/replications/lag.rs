@@ -4,11 +4,13 @@
 //! hour old, although it lacks only seconds. And a sync without changes leaves no trace on its
 //! disk. So the leader judges it while the primary can write, and trusts that record afterwards.
 
+use super::standbys;
 use crate::planner::draft::Draft;
 use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::Timestamp;
 use common::task::TaskState;
+use common::volume::replication::FailureKind;
 use std::time::Duration;
 
 /// A primary that has connected to a new leader causes no plan of this stage by itself.
@@ -24,9 +26,15 @@ pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Times
         let time_left = policy.loss_limit().saturating_sub(lag(draft, standby));
         let synced = draft.reported.synced(standby.id);
 
-        let is_behind = if !time_left.is_zero() {
+        let failure = standbys::failure(draft, standby).map(|it| it.kind);
+
+        let is_behind = if failure == Some(FailureKind::Diverged) {
+            // It has stopped syncing, and only a user can say which data is right.
+            true
+        } else if !time_left.is_zero() {
             times.push(draft.now.at + time_left);
-            standby.is_behind && synced.is_none_or(|it| it.is_from_disk)
+            let has_synced = failure.is_none() && synced.is_some_and(|it| !it.is_from_disk);
+            standby.is_behind && !has_synced
         } else if draft.reported.is_up_to_date(group.primary) {
             standby.is_behind || can_write(draft, group)
         } else {
