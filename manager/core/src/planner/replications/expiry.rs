@@ -21,7 +21,7 @@ pub(super) fn remove_expired(draft: &mut Draft<'_>) {
 
     for candidate in &present {
         let is_replaced =
-            is_duplicate(candidate, &present) || is_outdated(draft, candidate, &present);
+            is_duplicate(draft, candidate, &present) || is_outdated(draft, candidate, &present);
         if is_replaced && !is_pinned(draft, candidate.snapshot) {
             draft.push(SnapshotChange::Remove(candidate.snapshot.id).into());
         }
@@ -51,7 +51,10 @@ fn if_present<'a>(draft: &Draft<'a>, snapshot: &'a Snapshot) -> Option<Present<'
 }
 
 /// Data that was replaced without having changed is not listed twice.
-fn is_duplicate(candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
+///
+/// A copy on another node protects against the loss of a disk. So it only goes if the live data
+/// descends from it, and the standbys have taken over that job.
+fn is_duplicate(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
     let is_leftover = |it: &Snapshot| {
         matches!(
             it.kind,
@@ -60,11 +63,22 @@ fn is_duplicate(candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
     };
     let order = |it: &Snapshot| (is_leftover(it), it.version, it.id);
 
+    let is_protected = relation_to_live_data(draft, candidate.content) == Relation::Ancestor
+        && has_complete_standbys(draft, candidate.snapshot);
+
     let is_original = |other: &Present<'_>| {
         order(other.snapshot) < order(candidate.snapshot)
+            && (other.snapshot.node == candidate.snapshot.node || is_protected)
             && other.content.has_same_data_as(candidate.content)
     };
     is_leftover(candidate.snapshot) && present.iter().any(is_original)
+}
+
+fn has_complete_standbys(draft: &Draft<'_>, snapshot: &Snapshot) -> bool {
+    let standbys = draft.state.standbys();
+    standbys
+        .filter(|it| it.overlaps(&snapshot.volumes))
+        .all(|it| draft.reported.content_of(it.id).is_some())
 }
 
 fn is_outdated(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
@@ -72,7 +86,7 @@ fn is_outdated(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_
         [SnapshotKind::Daily, candidate.snapshot.kind].contains(&other.snapshot.kind)
             && candidate.content.is_ancestor_of(other.content)
             && !other.content.is_ancestor_of(candidate.content)
-            && !is_duplicate(other, present)
+            && !is_duplicate(draft, other, present)
             && relation_to_live_data(draft, other.content) == Relation::Ancestor
     };
 
