@@ -76,6 +76,28 @@ fn data_that_was_replaced_without_a_change_is_listed_once() {
 }
 
 #[test]
+fn data_that_a_restore_has_replaced_stays_on_both_of_its_nodes() {
+    let restored = "write data\nwork\nrestore-snapshot data 1\nwork";
+    let snapshots = snapshots_after(&[FIRST_DAY, restored]);
+    assert_eq!(snapshots.matches(" 2, Diverged").count(), 2, "{snapshots}");
+}
+
+#[test]
+fn a_restore_that_another_node_cannot_install_is_aborted() {
+    let installing = "restore-snapshot data 1\nplan\nb synced\nplan\ndb.1 shutdown\nplan\nplan";
+    let operations_after = |failures| {
+        let failing = "b cut-off\nplan\n".repeat(failures);
+        output_after(
+            "",
+            &format!("{FIRST_DAY}\n{installing}\n{failing}replications"),
+        )
+    };
+
+    assert!(operations_after(2).contains("Installing"));
+    assert!(!operations_after(3).contains("Installing"));
+}
+
+#[test]
 fn a_former_primary_moves_its_files_into_a_snapshot() {
     assert_eq!(snapshots_after(&[MOVED]), "a: former primary ?, Pending");
     assert_eq!(
@@ -128,6 +150,7 @@ fn snapshots_that_a_restore_has_undone_stay() {
     let undone = [FIRST_DAY, NEXT_DAY, "restore-snapshot data 1\nwork"].join("\n");
     expect![[r#"
         b: daily 2, Diverged
+        a: former primary 2, Diverged
         a: daily 4, Ancestor
         a: daily 5, Ancestor"#]]
     .assert_eq(&snapshots_after(&[&undone, NEXT_DAY, NEXT_DAY, NEXT_DAY]));

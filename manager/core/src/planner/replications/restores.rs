@@ -36,6 +36,12 @@ pub(super) fn decide(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision
         (Step::Stopping | Step::LastSync, _) => failover::wait_for_writers(draft, operation)
             .or_else(|| failover::wait_for_target(draft, operation))
             .unwrap_or(Decision::install(false)),
+        // The primary still has its data, so the tasks can start there again.
+        (Step::Installing { .. }, Some(failure))
+            if failure.is_final(ATTEMPTS_MAX) && operation.source != operation.target =>
+        {
+            Decision::Abort(failure.text.clone())
+        }
         (Step::Installing { .. }, Some(failure)) => {
             Decision::Failing(format!("trying again after a failure: {}", failure.text))
         }
