@@ -70,6 +70,9 @@ pub(crate) fn recovered_cluster(
     };
     let machine = new_node(id, &recovery.parameters)?;
     let mut recovered = recovery::recover(state, machine)?;
+    if recovery.backup.is_some() {
+        recovered.abandon_restores();
+    }
     if let Some(repository) = &recovery.repository {
         let mut ids = IdGen::from_seed(runtime::clock::seed());
         recovered.restore_volumes(repository, &mut ids)?;

@@ -106,6 +106,13 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
 }
 
 impl Recovered {
+    /// Call this if the state is from a backup. A restore that was under way then has most likely
+    /// ended long ago, and must not replace newer data. If it hasn't, a volume is missing, and its
+    /// tasks wait.
+    pub fn abandon_restores(&mut self) {
+        self.state.abort_all_operations();
+    }
+
     /// Records the key of the certificate that this machine has issued itself.
     pub fn record_key(&mut self, key: KeyDigest) {
         self.state.keep_only_key(self.node, key);

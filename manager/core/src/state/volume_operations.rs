@@ -290,6 +290,15 @@ impl State {
         }
     }
 
+    /// Also ends the restores that would have to finish. See [`Recovered::abandon_restores`].
+    ///
+    /// [`Recovered::abandon_restores`]: crate::requests::recovery::Recovered::abandon_restores
+    pub(crate) fn abort_all_operations(&mut self) {
+        for operation in Vec::from_iter(self.volume_operations().cloned()) {
+            self.abort_operation(&operation, "the cluster was restored from a backup");
+        }
+    }
+
     pub(super) fn abort_operation(&mut self, operation: &VolumeOperation, reason: &str) {
         let VolumeOperation {
             id,

@@ -716,10 +716,11 @@ impl Life {
         };
 
         let machine = saved.nodes().next().expect("a cluster has a node");
-        let recovered = match recovery::recover(&saved, Node::clone(machine)) {
+        let mut recovered = match recovery::recover(&saved, Node::clone(machine)) {
             Ok(recovered) => recovered,
             Err(refusal) => return self.tell(format!("skep restore    # refused: {refusal}")),
         };
+        recovered.abandon_restores();
 
         self.heal();
         self.tell("skep restore    # after a blackout".to_owned());
