@@ -5,6 +5,7 @@ use crate::requests::{RequestError, replications, snapshots, volumes};
 use crate::state::{State, lookup};
 use common::command::{NewVolume, Risks, VolumeRemoval, VolumeRestore};
 use common::container::VolumeMount;
+use common::volume::VolumeName;
 use common::{IdGen, NodeId};
 
 /// The node creates the volume first, so that the state never lists one that doesn't exist.
@@ -19,6 +20,9 @@ pub(super) fn create(context: Context<'_>, volume: &NewVolume) -> Decided {
     };
     let (node, changes) = volumes::create(state, &context.node(&volume.node), mount)?;
     context.state_after(&changes)?;
+
+    let name = VolumeName::new(volume.name.as_str());
+    volumes::check_not_lost(context.view, &name, node)?;
 
     check_answer(state, node, context.facts.created_volume(node, volume)?)?;
     Ok(changes.into())

@@ -12,10 +12,12 @@ use crate::state::primaries::{self, Tie};
 use crate::state::snapshots::{Snapshot, SnapshotChange};
 use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups;
+use crate::status::ClusterView;
 use common::NodeId;
 use common::command::VolumeRemoval;
 use common::container::VolumeMount;
 use common::service::Service;
+use common::volume::PathState;
 use common::volume::VolumeKind;
 use common::volume::lineage::Relation;
 use common::volume::{Primary, PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
@@ -224,6 +226,22 @@ fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> 
         changes.push(SnapshotChange::Remove(snapshot.id).into());
     }
     changes
+}
+
+/// Fails if an empty volume would take the place of data that the primary has lost.
+pub(crate) fn check_not_lost(view: ClusterView<'_>, name: &VolumeName, node: NodeId) -> Answer<()> {
+    let state = view.state;
+    let is_lost = state.primary(name) == Some(node)
+        && state.phase_on(name, node) == Some(VolumeHolderPhase::Present)
+        && view.volume_state(node, name) == Some(PathState::Missing);
+
+    if is_lost {
+        return conflict(format!(
+            "{name} is missing on {}, and a new one would be empty (see `skep status`)",
+            lookup::node_name(state, node)
+        ));
+    }
+    Ok(())
 }
 
 /// Fails if another node has the volume. One without a primary gets the node that has it, so those
