@@ -127,6 +127,22 @@ impl Ledger {
         self.first_whole_transaction = self.row_count() as u32;
     }
 
+    /// A restore may cover only some of a task's volumes, or of those that were written with them.
+    fn note_partial_restore(&mut self, mounted: &[VolumeName]) {
+        let mut group = BTreeSet::from_iter(mounted.iter().cloned());
+        for volume in mounted {
+            if let Some(row) = self.history(volume).current() {
+                let partners = self.transactions[row as usize].iter();
+                group.extend(partners.map(|(it, _)| it.clone()));
+            }
+        }
+
+        let restored = group.iter().filter(|it| self.history(it).is_restored());
+        if (1..group.len()).contains(&restored.count()) {
+            self.split_groups();
+        }
+    }
+
     /// Call this when the owner has changed the live data by hand, which makes it a real state.
     pub(super) fn tamper_with(&mut self, volume: &VolumeName, state: LastRow, now: u64) {
         // A move that is under way may have copied the previous state already.
@@ -287,13 +303,7 @@ impl Life {
         let mut volumes = Vec::from_iter(volumes_of(writer));
         volumes.retain(|it| !self.is_abandoned(node, writer, it));
 
-        // The group may have got another volume since the owner has asked for a restore.
-        let restored = volumes
-            .iter()
-            .filter(|it| self.ledger.history(it).is_restored());
-        if (1..volumes.len()).contains(&restored.count()) {
-            self.ledger.split_groups();
-        }
+        self.ledger.note_partial_restore(&volumes);
 
         for volume in volumes {
             let found = self.last_row(node, &volume);

@@ -107,7 +107,7 @@ impl Life {
             }
             Step::NewCard(on) => {
                 let node = self.node(on);
-                self.tell(format!("# node{} gets a new card, and rejoins", node.0));
+                self.tell(format!("skep rejoin    # node{} has a new card", node.0));
                 self.swap_card(node, Card::default());
                 faults::power_on(&mut self.world);
             }
