@@ -38,7 +38,7 @@ pub enum Risk {
     },
     #[error(
         "{service} would get an image again that has failed or was rolled \
-         back: {tag} still means it. Mend that, or name only the other services in `skep stack \
+         back: {tag} still means it. Fix that, or name only the other services in `skep stack \
          deploy STACK SERVICE`"
     )]
     RejectedImage { service: Name, tag: ImageRef },
@@ -81,7 +81,7 @@ pub enum Risk {
 
 fn way_without_primary(volume: &VolumeName, has_standby: bool) -> String {
     if has_standby {
-        format!("`skep volume failover {volume}` uses its standby, which lacks the last changes")
+        format!("you continue with a standby or a snapshot (see `skep snapshot ls {volume}`)")
     } else {
         format!("`skep volume rm --forget {volume}` gives up the data")
     }

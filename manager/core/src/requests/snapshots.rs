@@ -6,6 +6,7 @@ use crate::planner::draft::Draft;
 use crate::planner::replications::expiry;
 use crate::state::change::Change;
 use crate::state::lookup::{self, node_name};
+use crate::state::restore_points::PointCopy;
 use crate::state::snapshots::{Snapshot, SnapshotChange};
 use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::{self, VolumeGroup};
@@ -105,6 +106,10 @@ pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
     if !is_contained_in_live_data(draft, found) {
         risk += ", which may have data that is nowhere else";
     }
+    if state.is_from_last_upgrade(&PointCopy::Snapshot(found.id())) {
+        risk += ". Without it, `skep stack rollback --with-data` can't undo the last upgrade";
+    }
+
     Ok(Proposal {
         changes,
         risks: vec![risk],

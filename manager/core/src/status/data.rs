@@ -1,7 +1,7 @@
 //! Whether the data of a group is at its primary, and whether a failover has lost some of it.
 
 use super::diagnosis::remedy;
-use super::diagnosis::replace_data;
+use super::diagnosis::{replace_data, use_snapshot};
 use super::operations::Operation;
 use super::{ClusterView, causes, snapshots};
 use crate::planner::replications::failover::{self, Obstacle};
@@ -248,6 +248,7 @@ fn of_failed_primary(
         Problem {
             caused_by,
             reason: fault,
+            remedies: Vec::from_iter(use_snapshot(view, name)),
             ..group_problem(ProblemKind::Standby, group, summary)
         }
     })

@@ -6,7 +6,7 @@
 
 mod remedies;
 
-pub(super) use remedies::{remedy, replace_data, use_backup};
+pub(super) use remedies::{remedy, replace_data, use_backup, use_snapshot};
 
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;

@@ -15,8 +15,7 @@ use common::formats::units::display_age;
 use common::formats::units::display_bytes;
 use common::status::Remedy;
 use common::status::problem::{Problem, ProblemId, ProblemKind, Subject};
-use common::status::volume::SnapshotView;
-use common::status::volume::{CopyHealth, CopyState, CopyView};
+use common::status::volume::{CopyHealth, CopyState, CopyView, SnapshotStatus, SnapshotView};
 use common::volume::replication::{FailureKind, SyncTime};
 use common::volume::standby::StandbyPolicy;
 use common::volume::{VolumeHolderPhase, VolumeName};
@@ -419,12 +418,19 @@ fn of_standby(
     })
 }
 
-/// Returns the commands that would free space on the node, the largest snapshots first.
+/// Returns the commands that would free space on the node: first the ancestors, which have nothing
+/// that the live data never had, and then by size.
 fn removable_snapshots(view: ClusterView<'_>, node: NodeId) -> Vec<Remedy> {
     let mut snapshots = super::snapshots(view);
     snapshots
         .retain(|it| it.can_remove && view.state.snapshot(it.id).is_some_and(|it| it.node == node));
-    snapshots.sort_by_key(|it| Reverse(it.size_bytes));
+    snapshots.retain(|it| it.status != SnapshotStatus::Missing);
+    snapshots.sort_by_key(|it| {
+        (
+            it.status != SnapshotStatus::Ancestor,
+            Reverse(it.size_bytes),
+        )
+    });
 
     let describe = |snapshot: &SnapshotView| {
         let purpose = format!(

@@ -36,6 +36,8 @@ pub(crate) enum Unsuitable {
         volume.describe()
     )]
     Anchored { volume: VolumeName, node: String },
+    #[error("lacks {}, which the same tasks need and which is on {on}", volume.describe())]
+    Apart { volume: VolumeName, on: String },
 }
 
 impl Unsuitable {
@@ -129,6 +131,12 @@ pub(crate) fn check_can_run(
         .iter()
         .find(|it| state.primary(it) != Some(node.id))
     {
+        if let Some(other) = volume_groups::group_of(state, volume) {
+            return Err(Unsuitable::Apart {
+                volume: volume.clone(),
+                on: state.holder_name(volume, other.primary),
+            });
+        }
         return Err(Unsuitable::Anchored {
             volume: volume.clone(),
             node: node.name.to_string(),

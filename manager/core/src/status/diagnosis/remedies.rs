@@ -104,7 +104,10 @@ fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     })
 }
 
-fn use_snapshot(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+pub(in crate::status) fn use_snapshot(
+    view: ClusterView<'_>,
+    volume: &VolumeName,
+) -> Option<Remedy> {
     let mut snapshots = crate::status::snapshots(view).into_iter();
     snapshots.find(|it| it.volumes.contains(volume) && it.status != SnapshotStatus::Missing)?;
 
@@ -150,7 +153,16 @@ fn give_up(view: ClusterView<'_>, volume: &VolumeName) -> Remedy {
     // Tasks would start with these files instead of an empty volume.
     let recorded = view.state.volume(volume);
     if let Some(node) = recorded.and_then(|it| requests::volumes::copy_in_place(view.state, it)) {
+        let is_gone = view.volume_state(node, volume) == Some(PathState::Missing);
         let node = view.state.holder_name(volume, node);
+        if is_gone {
+            let command = format!("skep volume rm --node {node} {}", quoted(volume));
+            return remedy(
+                format!("forget the copy that {node} no longer has"),
+                command,
+            );
+        }
+
         let command = format!("skep volume update --primary {node} {}", quoted(volume));
         return remedy(
             format!("use the files that {node} has under that name"),
