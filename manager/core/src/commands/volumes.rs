@@ -22,7 +22,9 @@ pub(super) fn create(context: Context<'_>, volume: &NewVolume) -> Decided {
     context.state_after(&changes)?;
 
     let name = VolumeName::new(volume.name.as_str());
-    volumes::check_not_lost(context.view, &name, node)?;
+    context
+        .view
+        .with_draft(|draft| volumes::check_not_lost(draft, &name, node))?;
 
     check_answer(state, node, context.facts.created_volume(node, volume)?)?;
     Ok(changes.into())

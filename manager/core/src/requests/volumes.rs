@@ -12,15 +12,14 @@ use crate::state::primaries::{self, Tie};
 use crate::state::snapshots::{Snapshot, SnapshotChange};
 use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups;
-use crate::status::ClusterView;
 use common::NodeId;
 use common::command::VolumeRemoval;
 use common::container::VolumeMount;
 use common::service::Service;
-use common::volume::PathState;
-use common::volume::VolumeKind;
 use common::volume::lineage::Relation;
-use common::volume::{Primary, PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
+use common::volume::{
+    PathState, Primary, PrimaryReason, Volume, VolumeHolderPhase, VolumeKind, VolumeName,
+};
 use std::collections::BTreeSet;
 
 pub fn find<'a>(state: &'a State, given: &str) -> Answer<&'a Volume> {
@@ -229,11 +228,11 @@ fn copy_removals(state: &State, removed: &BTreeSet<&VolumeName>) -> Vec<Change> 
 }
 
 /// Fails if an empty volume would take the place of data that the primary has lost.
-pub(crate) fn check_not_lost(view: ClusterView<'_>, name: &VolumeName, node: NodeId) -> Answer<()> {
-    let state = view.state;
+pub(crate) fn check_not_lost(draft: &Draft<'_>, name: &VolumeName, node: NodeId) -> Answer<()> {
+    let state = draft.state;
     let is_lost = state.primary(name) == Some(node)
         && state.phase_on(name, node) == Some(VolumeHolderPhase::Present)
-        && view.volume_state(node, name) == Some(PathState::Missing);
+        && draft.volume_state(node, name) == Some(PathState::Missing);
 
     if is_lost {
         return conflict(format!(
