@@ -1,8 +1,9 @@
 //! Keeps older snapshots of a replica. They share their unchanged files with each other.
 //!
 //! They share none with the replica itself, which must be able to become live data at once. So the
-//! replica has a folder with a *kept* copy of each object, and a snapshot is a replica of hard links
-//! to those. When an object changes, it loses its kept copy, and the next snapshot makes a new one.
+//! replica has a folder with a *kept* copy of each object, and a snapshot is a replica of hard
+//! links to those. When an object changes, it loses its kept copy, and the next snapshot makes a
+//! new one.
 
 use super::disk::Disk;
 use super::error::ReplicaError;

@@ -539,8 +539,8 @@ pub(super) fn unleased_writer_risks(
 
         format!(
             "if {primary} is only cut off, {} still runs there with the old data until the node is \
-             back: switch it off first. It also starts again if {primary} boots and reaches neither a \
-             leader nor the new primary",
+             back: switch it off first. It also starts again if {primary} boots and reaches \
+             neither a leader nor the new primary",
             slot_name(state, task)
         )
     };
