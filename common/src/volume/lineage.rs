@@ -23,6 +23,9 @@ pub struct Lineage {
     pub ends_uncounted: bool,
 }
 
+/// The epoch, the number of branches, and the count on the last one.
+pub type Rank = (u64, u64, u32);
+
 /// A stretch of history on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
@@ -87,7 +90,7 @@ impl Lineage {
     }
 
     /// Sorts each state after its ancestors, and after the states that the cluster has abandoned.
-    pub fn rank(&self) -> (u64, u64, u32) {
+    pub fn rank(&self) -> Rank {
         let count = self.branches.last().map_or(0, |it| it.count);
         (self.epoch, self.depth(), count)
     }

@@ -1,7 +1,7 @@
 //! Snapshots: immutable states of a whole group of volumes, each on one node.
 
 use super::VolumeName;
-use super::lineage::{Lineage, Relation};
+use super::lineage::{Lineage, Rank, Relation};
 use crate::{IdGen, SnapshotId, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ impl SnapshotContent {
     }
 
     /// Sorts the snapshots of a group from the oldest to the newest.
-    pub fn rank(&self) -> Vec<(u64, u64, u32)> {
+    pub fn rank(&self) -> Vec<Rank> {
         self.lineages.values().map(Lineage::rank).collect()
     }
 

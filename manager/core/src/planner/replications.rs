@@ -19,12 +19,14 @@ pub(crate) mod target;
 use crate::planner::draft::Draft;
 use crate::state::State;
 use crate::state::change::Change;
+use crate::state::lookup::node_name;
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::volume_operations::{
     Initiator, OperationChange, OperationKind, Step, VolumeOperation,
 };
 use common::node::{Availability, NodeSpec};
 use common::volume::replication::{ReplicationFailure, ReplicationReport};
+use common::volume::snapshot::SnapshotContent;
 use common::{NodeId, Timestamp};
 
 /// The part of the planner for standbys, snapshots and operations. It stores when it is due, so
@@ -118,6 +120,13 @@ pub(crate) fn decide(
     groups: &[VolumeGroup],
     operation: &VolumeOperation,
 ) -> Decision {
+    if has_installed_older_data(draft, operation) {
+        let target = node_name(draft.state, operation.target);
+        return Decision::Abort(format!(
+            "{target} has gone back to an older copy of the data"
+        ));
+    }
+
     let is_its_group =
         |it: &&VolumeGroup| it.primary == operation.source && it.volumes == operation.volumes;
     let group = groups.iter().find(is_its_group);
@@ -135,6 +144,13 @@ pub(crate) fn report<'a>(
     operation: &VolumeOperation,
 ) -> Option<&'a ReplicationReport> {
     draft.reported.report_on(operation.id, operation.version)
+}
+
+/// The target may have started from an old disk image, with an earlier state of the same standby.
+fn has_installed_older_data(draft: &Draft<'_>, operation: &VolumeOperation) -> bool {
+    let content = report(draft, operation).and_then(|it| it.content.as_ref());
+
+    operation.step.installs() && content.is_some_and(|it| it.rank() < operation.rank)
 }
 
 fn is_done(draft: &Draft<'_>, operation: &VolumeOperation) -> bool {
@@ -211,7 +227,19 @@ fn carry_out(
     let change = match decision {
         Decision::Wait { until, .. } => return until,
         Decision::Failing(_) => return None,
-        Decision::Continue(step) => OperationChange::Advance { id, base, step }.into(),
+        Decision::Continue(step) => {
+            let rank = draft
+                .reported
+                .content_of(id)
+                .map_or_default(SnapshotContent::rank);
+            OperationChange::Advance {
+                id,
+                base,
+                step,
+                rank,
+            }
+            .into()
+        }
         Decision::Complete => {
             let synced_at = draft.reported.synced(id).map(|it| it.wall);
             OperationChange::Complete {

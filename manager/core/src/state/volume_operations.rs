@@ -17,6 +17,7 @@ use crate::state::change::Change;
 use crate::state::outcome::{Conflict, Event, Outcome};
 use crate::state::snapshots::SnapshotState;
 use crate::state::{State, volume_groups};
+use common::volume::lineage::Rank;
 use common::volume::replication::{Restore, RestoreSource};
 use common::volume::snapshot::SnapshotKind;
 use common::volume::{
@@ -38,6 +39,8 @@ pub struct VolumeOperation {
     pub target: NodeId,
     /// The volumes have at least this epoch afterwards.
     pub epoch: u64,
+    /// The rank of what the target had when the step began. It is empty if that is unknown.
+    pub rank: Vec<Rank>,
     pub started_at: Timestamp,
     pub step: Step,
     /// When the step began, and in which log entry.
@@ -87,6 +90,7 @@ pub enum OperationChange {
         id: SnapshotId,
         base: Version,
         step: Step,
+        rank: Vec<Rank>,
     },
     /// The target has installed the volumes, and becomes their primary.
     Complete {
@@ -248,11 +252,17 @@ impl State {
                 target,
                 epoch,
             } => self.start_operation(*id, kind, volumes, *target, *epoch)?,
-            OperationChange::Advance { id, base, step } => {
-                let operation = self.operation_at(*id, *base)?;
+            OperationChange::Advance {
+                id,
+                base,
+                step,
+                rank,
+            } => {
+                let mut operation = self.operation_at(*id, *base)?;
                 if !self.may_advance(&operation, *step) {
                     return Err(Conflict::Outdated);
                 }
+                operation.rank.clone_from(rank);
                 self.enter_step(operation, *step);
             }
             OperationChange::Complete {
@@ -261,11 +271,7 @@ impl State {
                 synced_at,
             } => self.complete_operation(&self.operation_at(*id, *base)?, *synced_at)?,
             OperationChange::Abort { id, base, reason } => {
-                let operation = self.operation_at(*id, *base)?;
-                if operation.must_finish() {
-                    return Err(Conflict::Outdated);
-                }
-                self.abort_operation(&operation, reason);
+                self.abort_operation(&self.operation_at(*id, *base)?, reason);
             }
             OperationChange::AcceptLoss { volumes, epoch } => {
                 for name in volumes {
@@ -381,6 +387,7 @@ impl State {
                 .expect("each volume has a primary by now"),
             target,
             epoch,
+            rank: Vec::new(),
             started_at: self.clock().at,
             step,
             since: self.clock(),

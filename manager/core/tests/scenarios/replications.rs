@@ -402,6 +402,19 @@ fn a_standby_that_has_stopped_syncing_does_not_take_over_by_itself() {
 }
 
 #[test]
+fn a_target_that_has_gone_back_in_time_does_not_become_the_primary() {
+    let installing = "b saves-image\nwrite data\nmv data b\nb synced\nplan\ndb.1 shutdown\nplan
+         b synced\nplan";
+    let copies_after = |accident| {
+        let commands = format!("{WITH_STANDBY}\n{installing}\n{accident}\nwork\ncopies");
+        output_after("", &commands)
+    };
+
+    assert_eq!(copies_after("plan"), "data: primary on b");
+    assert_eq!(copies_after("b old-image"), "data: primary on a");
+}
+
+#[test]
 fn no_task_starts_in_an_empty_folder_that_has_replaced_the_one_with_a_standby() {
     let health_after = |accident| {
         last_output(&format!(

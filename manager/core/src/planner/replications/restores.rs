@@ -36,9 +36,8 @@ pub(super) fn decide(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision
         (Step::Stopping | Step::LastSync, _) => failover::wait_for_writers(draft, operation)
             .or_else(|| failover::wait_for_target(draft, operation))
             .unwrap_or(Decision::install(false)),
-        // The primary still has its data, so the tasks can start there again.
         (Step::Installing { .. }, Some(failure))
-            if failure.is_final(ATTEMPTS_MAX) && operation.source != operation.target =>
+            if failure.is_final(ATTEMPTS_MAX) && helps_to_abort(draft, operation) =>
         {
             Decision::Abort(failure.text.clone())
         }
@@ -47,6 +46,13 @@ pub(super) fn decide(draft: &Draft<'_>, operation: &VolumeOperation) -> Decision
         }
         (Step::Installing { .. }, None) => Decision::wait("restoring the snapshot"),
     }
+}
+
+/// On another node, the primary still has its data. On the primary, the installation may have
+/// begun, so it is only given up if the copy of the snapshot is gone.
+fn helps_to_abort(draft: &Draft<'_>, operation: &VolumeOperation) -> bool {
+    let has_lost_copy = draft.reported.content_of(operation.id).is_none();
+    operation.source != operation.target || operation.must_finish() && has_lost_copy
 }
 
 /// A restore reads all data of its backup, so what it finds counts like the result of a check.
