@@ -455,6 +455,7 @@ async fn a_volume_that_was_removed_after_the_placement_is_not_created_again() {
         mounts,
         ..engine.script("true")
     });
+    assignment.required_volumes = [VolumeName::new(&name)].into();
     assignment.volume_instances = [(VolumeName::new(&name), VolumeInstance(1))].into();
 
     let attachments = NetworkAttachments::default();

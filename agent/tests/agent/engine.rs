@@ -134,6 +134,7 @@ impl TestEngine {
             was_running: false,
             is_job: false,
             image_volumes: [].into(),
+            required_volumes: Default::default(),
             volume_instances: BTreeMap::new(),
             accepted_writers: Default::default(),
             data_lease: None,

@@ -473,6 +473,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         was_running: false,
         is_job: false,
         image_volumes: [].into(),
+        required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

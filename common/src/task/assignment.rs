@@ -37,7 +37,9 @@ pub struct Assignment {
     pub is_job: bool,
     /// Where the service has had the `VOLUME` of an image. The node adds the paths of this image.
     pub image_volumes: ImageVolumes,
-    /// The named volumes in which the task must find its data. Docker would create them empty.
+    /// The volumes and paths in which the task must find its data. Docker would create them empty.
+    pub required_volumes: BTreeSet<VolumeName>,
+    /// Which instances of the named ones have had files.
     pub volume_instances: BTreeMap<VolumeName, VolumeInstance>,
     /// The name of the container whose network a sidecar uses.
     pub network_container: Option<String>,

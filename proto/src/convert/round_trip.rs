@@ -494,6 +494,7 @@ fn assignments() {
         was_running: true,
         is_job: true,
         image_volumes: [("/data".to_owned(), "db-anonymous-data".to_owned())].into(),
+        required_volumes: [VolumeName::new("data")].into(),
         volume_instances: [(VolumeName::new("data"), VolumeInstance(7))].into(),
         accepted_writers: ["backup".to_owned()].into(),
         data_lease: Some(Duration::from_secs(118)),

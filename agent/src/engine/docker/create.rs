@@ -12,7 +12,7 @@ use bollard::models::{HostConfig, Volume, VolumeCreateRequest};
 use bollard::query_parameters::{CreateContainerOptionsBuilder, InspectImageOptions};
 use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
-use common::volume::bound_folder;
+use common::volume::{VolumeKind, bound_folder};
 use runtime::threads::run_blocking;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -148,16 +148,26 @@ async fn check_volumes<'a>(
 ) -> OperationResult<Vec<&'a str>> {
     let mut filled = Vec::new();
 
-    for (name, instance) in &assignment.volume_instances {
+    for name in &assignment.required_volumes {
+        let missing = || OperationFailure::Refused {
+            detail: format!("{} is missing on this node", name.describe()),
+        };
+
+        if name.kind() != VolumeKind::Named {
+            let exists = || Path::new(name.source()).try_exists();
+            if run_blocking(|| prefer_host_namespace(exists)).is_ok_and(|it| !it) {
+                return Err(missing());
+            }
+            continue;
+        }
+
         let folder = docker.volume_path(name.as_str()).await;
         let folder = folder.map_err(|error| engine_unreachable(&error))?;
         let found = folder.map(|it| run_blocking(|| prefer_host_namespace(|| look_into(&it))));
 
-        let Some(found) = found.filter(|it| !it.is_empty_replacement(Some(*instance))) else {
-            let detail = format!("volume {name} is missing on this node");
-            return Err(OperationFailure::Refused { detail });
-        };
-        if !found.is_empty {
+        let instance = assignment.volume_instances.get(name).copied();
+        let found = found.filter(|it| !it.is_empty_replacement(instance));
+        if !found.ok_or_else(missing)?.is_empty {
             filled.push(name.as_str());
         }
     }

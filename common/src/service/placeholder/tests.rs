@@ -24,6 +24,7 @@ fn assignment() -> Assignment {
         was_running: false,
         is_job: false,
         image_volumes: [].into(),
+        required_volumes: Default::default(),
         volume_instances: Default::default(),
         accepted_writers: Default::default(),
         data_lease: None,

@@ -3,13 +3,13 @@
 use crate::planner::anonymous_volumes;
 use crate::state::State;
 use crate::state::primaries::{self, Tie};
-use crate::state::task_ports;
+use crate::state::{task_ports, volume_groups};
 use common::network::Protocol;
 use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::task::{DesiredState, Task};
-use common::volume::{VolumeInstance, VolumeName};
+use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{NodeId, ServiceId, TaskId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub fn assigned_to(state: &State, node: NodeId) -> AssignedTasks {
@@ -131,13 +131,17 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
     let routes = service.spec.domains.iter();
     let of_domains = routes.map(|it| task_ports::of_route(service, it, task));
 
+    let node = task.placement.node()?;
+    let required_volumes = required_volumes(state, task, node);
+    let instance_of = |name: &VolumeName| Some((name.clone(), state.instance_on(name, node)?));
+
     Some(Assignment {
         task: task.id,
         service: service.id,
         service_name: service.spec.name.to_string(),
         service_labels: service.spec.labels.clone(),
         slot: task.slot,
-        node: task.placement.node()?,
+        node,
         created_at: task.created.at,
         desired: desired(task),
         spec: Arc::clone(state.task_spec(task)?),
@@ -146,27 +150,33 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         was_running: task.ran.is_some(),
         is_job: service.spec.mode.is_job(),
         image_volumes: service.image_volumes.clone(),
-        volume_instances: volume_instances(state, task),
+        volume_instances: required_volumes.iter().filter_map(instance_of).collect(),
+        required_volumes,
         network_container: state.network_container(task),
         accepted_writers: state.accepted_writers(&service.spec),
         data_lease: state.ordered_lease(task),
     })
 }
 
-/// The planner has seen these volumes, but a user can remove them before the container exists.
-fn volume_instances(state: &State, task: &Task) -> BTreeMap<VolumeName, VolumeInstance> {
-    let instance_on_primary = |name: VolumeName| {
-        let primary = state
-            .primary(&name)
-            .filter(|it| task.placement.node() == Some(*it))?;
-        let instance = state.instance_on(&name, primary)?;
-        Some((name, instance))
+/// The planner has seen these volumes, but they can be gone before the container exists: a user
+/// removes one, or the node starts from another disk.
+fn required_volumes(state: &State, task: &Task, node: NodeId) -> BTreeSet<VolumeName> {
+    let has_had_data = |name: &VolumeName| {
+        state.volume(name).is_some_and(|volume| {
+            let is_local = state.instance_on(name, node).is_some()
+                || volume_groups::is_copyable(state, volume);
+
+            is_local
+                && volume.primary_node() == Some(node)
+                && volume.phase_on(node) == Some(VolumeHolderPhase::Present)
+        })
     };
 
     primaries::volumes_of_task(state, task)
         .into_iter()
         .filter(|it| it.tie == Tie::Primary)
-        .filter_map(|it| instance_on_primary(it.name))
+        .map(|it| it.name)
+        .filter(has_had_data)
         .collect()
 }
 

@@ -151,9 +151,12 @@ impl Engine {
 
     /// Whether the source of a replication finds the volume, and not an empty one in its place.
     pub(crate) fn has_data_of(&self, volume: &ReplicatedVolume) -> bool {
-        let name = volume.name.as_str();
+        self.has_data_in(volume.name.as_str(), volume.instance)
+    }
+
+    fn has_data_in(&self, name: &str, instance: Option<VolumeInstance>) -> bool {
         let named = self.volumes.get(name);
-        self.has_volume(name) && !named.is_some_and(|it| it.is_empty_replacement(volume.instance))
+        self.has_volume(name) && !named.is_some_and(|it| it.is_empty_replacement(instance))
     }
 
     pub(crate) fn writers(&self) -> Vec<RunningWriter> {
@@ -231,7 +234,8 @@ impl Engine {
     /// Removes the volumes that no container has mounted. Ignores the others.
     pub(crate) fn remove_volumes(&mut self, names: &BTreeSet<String>) {
         let mounted = self.containers.values().flat_map(|it| &it.volumes);
-        let used: BTreeSet<String> = mounted.cloned().collect();
+        let foreign = self.foreign.iter().flatten().flat_map(|it| &it.mounts);
+        let used = BTreeSet::from_iter(mounted.chain(foreign.map(|it| &it.source)).cloned());
         self.volumes
             .retain(|it, _| !names.contains(it) || used.contains(it));
     }
@@ -252,9 +256,9 @@ impl Engine {
         let of_image = bootstrap::volumes_of_image(assignment.spec.container.image.full());
         check_image_volumes(assignment, &of_image)?;
 
-        for (name, instance) in &assignment.volume_instances {
-            let found = self.volumes.get(name.as_str());
-            if found.is_none_or(|it| it.is_empty_replacement(Some(*instance))) {
+        for name in &assignment.required_volumes {
+            let instance = assignment.volume_instances.get(name).copied();
+            if !self.has_data_in(name.source(), instance) {
                 let detail = format!("volume {name} is missing on this node");
                 return Err(OperationFailure::Refused { detail });
             }

@@ -205,6 +205,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         was_running: false,
         is_job: false,
         image_volumes: [].into(),
+        required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,

@@ -29,6 +29,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         was_running: false,
         is_job: false,
         image_volumes: [].into(),
+        required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),
         accepted_writers: Default::default(),
         data_lease: None,
