@@ -135,10 +135,10 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
         return conflict(format!("{name} is not moving"));
     };
 
-    if operation.must_finish() {
+    if is_unstoppable(state, operation) {
         return conflict(format!(
             "the restore may have replaced some data already, so it must finish (see `skep volume \
-             inspect {name}`; if its node is lost, use `skep node rm`)"
+             inspect {name}`)"
         ));
     }
     Ok(vec![operation.abort("a user has cancelled it")])
@@ -317,7 +317,7 @@ pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()>
     let name = group.name();
     let target = node_name(state, operation.target);
     let change = operation.describe(&target);
-    if !helps_to_cancel(operation) {
+    if !helps_to_cancel(state, operation) {
         return conflict(format!(
             "{name} is {change}: wait for that (see `skep volume inspect {name}`)"
         ));
@@ -328,8 +328,13 @@ pub(super) fn check_not_moving(state: &State, group: &VolumeGroup) -> Answer<()>
 }
 
 /// An automatic failover would begin again at once, and some restores must finish.
-pub(crate) fn helps_to_cancel(operation: &VolumeOperation) -> bool {
-    !operation.is_automatic() && !operation.must_finish()
+pub(crate) fn helps_to_cancel(state: &State, operation: &VolumeOperation) -> bool {
+    !operation.is_automatic() && !is_unstoppable(state, operation)
+}
+
+/// A node that is down may never finish. If it returns with a volume missing, its tasks wait.
+fn is_unstoppable(state: &State, operation: &VolumeOperation) -> bool {
+    operation.must_finish() && state.is_up(operation.target)
 }
 
 pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {

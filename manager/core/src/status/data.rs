@@ -169,7 +169,7 @@ pub(super) fn of_operation(
     }
 
     problem.caused_by = causes::node_down(state, current.target);
-    if helps_to_cancel(current) {
+    if helps_to_cancel(state, current) {
         let purpose = format!(
             "leave the data on {}",
             state.holder_name(name, group.primary)
