@@ -351,17 +351,12 @@ pub(crate) fn check_movable(state: &State, group: &VolumeGroup) -> Answer<()> {
         return conflict(format!("{name} is on {primary}, which is down: {remedy}"));
     }
 
-    // The old containers could not run again without their data.
-    for stack in state.stacks_taking_over() {
-        let takeover = state.takeover_under_way(stack);
-        if takeover.is_some_and(|it| !it.project.volumes.is_disjoint(&group.volumes)) {
-            return conflict(format!(
-                "{name} must stay on {primary} while {stack} is taking over from Docker Compose: wait \
-                 for that with `skep stack watch {stack}`"
-            ));
-        }
+    if let Some(stack) = state.stack_taking_over(&group.volumes) {
+        return conflict(format!(
+            "{name} must stay on {primary} while {stack} is taking over from Docker Compose: wait \
+             for that with `skep stack watch {stack}`"
+        ));
     }
-
     if !group.exists(state) {
         return conflict(format!(
             "{primary} has not created {name} yet: wait until its tasks run, or choose another primary \

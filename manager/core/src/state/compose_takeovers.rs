@@ -100,6 +100,15 @@ impl State {
             .map(|(stack, _)| stack)
     }
 
+    /// Returns a stack that is taking over one of these volumes. They must stay where they are,
+    /// because its old containers may still write to them, or have to run again.
+    pub(crate) fn stack_taking_over(&self, volumes: &BTreeSet<VolumeName>) -> Option<&Name> {
+        self.stacks_taking_over().find(|stack| {
+            let takeover = self.takeover_under_way(stack);
+            takeover.is_some_and(|it| !it.project.volumes.is_disjoint(volumes))
+        })
+    }
+
     pub(crate) fn takeover_of(&self, service: &Service) -> Option<&ComposeTakeover> {
         self.takeover_under_way(service.spec.stack.as_ref()?)
     }

@@ -19,6 +19,7 @@ pub(super) fn next_primary<'a>(draft: &Draft<'a>, group: &'a VolumeGroup) -> Opt
         && state.is_up(group.primary)
         && !group.services.is_empty()
         && !group.is_busy(state)
+        && state.stack_taking_over(&group.volumes).is_none()
         && leases::confirmed(state, group).is_some()
         && super::failover::check_no_migration(state, group).is_ok();
     if !can_fail_over {
