@@ -9,6 +9,9 @@ use common::volume::snapshot::SnapshotContent;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// A shorter beginning of an ID could be the name of a volume.
+const ID_PREFIX_MIN: usize = 4;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     #[error("this machine has no copy of {wanted}{}", list("it has these", copies))]
@@ -24,7 +27,7 @@ pub enum ExportError {
         #[source]
         source: std::io::Error,
     },
-    #[error("the copy is being synced: try again, or stop skep on this machine first")]
+    #[error("this standby is being synced: export an older snapshot, or stop skep on this machine")]
     InUse,
     #[error("the snapshot lacks {} (mount its disk)", .0.describe())]
     Lacks(VolumeName),
@@ -153,7 +156,7 @@ pub fn list_replicas(replicas: &Path) -> Result<Vec<FoundReplica>, ExportError> 
 fn find(replicas: &Path, wanted: &str) -> Result<FoundReplica, ExportError> {
     let (mut matching, others): (Vec<FoundReplica>, Vec<FoundReplica>) =
         list_replicas(replicas)?.into_iter().partition(|it| {
-            it.id == wanted
+            wanted.len() >= ID_PREFIX_MIN && it.id.starts_with(wanted)
                 || it
                     .content
                     .lineages
