@@ -17,7 +17,6 @@ use common::task::{DesiredState, Failure, Observation, Task, TaskState};
 use common::volume::NamedVolume;
 use common::volume::primary_report::PrimaryReport;
 use common::volume::replication::{ReplicationOrder, ReplicationReport, ReplicationWork, SyncTime};
-use common::volume::snapshot::SnapshotContent;
 use common::volume::{PathState, VolumeKind, VolumeName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -206,7 +205,7 @@ impl Trial<'_> {
         let report = ReplicationReport {
             version: order.version,
             work: order.work,
-            content: Some(SnapshotContent::default()),
+            content: Some(real.and_then(|it| it.content.clone()).unwrap_or_default()),
             synced: Some(SyncTime {
                 wall: now.wall,
                 age: Some(Duration::ZERO),
