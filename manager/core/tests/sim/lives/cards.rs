@@ -72,7 +72,7 @@ struct Target {
 struct Failure(FailureKind, String);
 
 impl Data {
-    fn fingerprint(&self) -> Fingerprint {
+    pub(super) fn fingerprint(&self) -> Fingerprint {
         Fingerprint(self.changed_at)
     }
 }

@@ -75,11 +75,6 @@ impl History {
         self.states.last().and_then(|(_, row)| *row)
     }
 
-    fn is_restored(&self) -> bool {
-        let mut statements = self.statements.iter();
-        statements.any(|it| matches!(it, Statement::GoesBackTo(_) | Statement::Since(_)))
-    }
-
     fn allows(&self, found: LastRow) -> bool {
         let covers = |statement: &Statement| match *statement {
             Statement::LosesWritesAfter(time) => self.has_had_since(found, time),
@@ -127,8 +122,9 @@ impl Ledger {
         self.first_whole_transaction = self.row_count() as u32;
     }
 
-    /// A restore may cover only some of a task's volumes, or of those that were written with them.
-    fn note_partial_restore(&mut self, mounted: &[VolumeName]) {
+    /// A restore or a failover may cover only some of a task's volumes, or of those that were
+    /// written together with them.
+    fn note_partial_replacement(&mut self, mounted: &[VolumeName]) {
         let mut group = BTreeSet::from_iter(mounted.iter().cloned());
         for volume in mounted {
             if let Some(row) = self.history(volume).current() {
@@ -137,8 +133,10 @@ impl Ledger {
             }
         }
 
-        let restored = group.iter().filter(|it| self.history(it).is_restored());
-        if (1..group.len()).contains(&restored.count()) {
+        let replaced = group
+            .iter()
+            .filter(|it| !self.history(it).statements.is_empty());
+        if (1..group.len()).contains(&replaced.count()) {
             self.split_groups();
         }
     }
@@ -303,7 +301,7 @@ impl Life {
         let mut volumes = Vec::from_iter(volumes_of(writer));
         volumes.retain(|it| !self.is_abandoned(node, writer, it));
 
-        self.ledger.note_partial_restore(&volumes);
+        self.ledger.note_partial_replacement(&volumes);
 
         for volume in volumes {
             let found = self.last_row(node, &volume);

@@ -1,6 +1,7 @@
 //! What skep lists, and which rows are in that.
 
 use super::Life;
+use super::cards::Data;
 use super::ledger::Copies;
 use super::steps::DiskFault;
 use crate::checks::Rule;
@@ -25,7 +26,11 @@ impl Life {
             for (name, data) in &card.places {
                 let phase = state.volume(name).and_then(|it| it.phase_on(*node));
                 let is_found = phase.is_none() && is_member && data.marker.is_some();
-                if self.is_listed(*node, name) || (is_found && state.primary(name).is_some()) {
+                let may_go = copies == Copies::Lasting && self.will_expire(*node, name, data);
+
+                let is_listed =
+                    self.is_listed(*node, name) || (is_found && state.primary(name).is_some());
+                if is_listed && !may_go {
                     add(&data.rows);
                 }
             }
@@ -42,7 +47,7 @@ impl Life {
                 for (name, rows) in &stored.rows {
                     let lineage = &stored.content.lineages[name];
                     let may_go = match state.standby(*id) {
-                        Some(_) => self.is_ancestor(name, &lineage.counted()),
+                        Some(_) => self.may_follow(name, &lineage.counted()),
                         None => is_temporary || self.is_ancestor(name, lineage),
                     };
                     if copies == Copies::All || !may_go {
@@ -96,12 +101,28 @@ impl Life {
         self.cards[&node].fault != Some(DiskFault::Missing)
     }
 
+    /// Whether these are the files of a former primary, and their snapshot will be an ancestor.
+    fn will_expire(&self, node: NodeId, volume: &VolumeName, data: &Data) -> bool {
+        let is_primary = self.world.log.state().primary(volume) == Some(node);
+        let state = data
+            .marker
+            .as_ref()
+            .map(|it| it.state_of(data.fingerprint(), 0));
+
+        !is_primary && state.is_some_and(|it| self.is_ancestor(volume, &it))
+    }
+
     fn is_doomed(&self, id: SnapshotId) -> bool {
         let snapshot = self.world.log.state().snapshot(id);
         snapshot.is_some_and(|it| it.state == SnapshotState::Removing)
     }
 
-    /// A standby follows the data that descends from it, and other ancestors expire.
+    /// A standby follows the data that descends from it. If no marker could be written when it got
+    /// its snapshot, it follows the same folder.
+    fn may_follow(&self, volume: &VolumeName, lineage: &Lineage) -> bool {
+        lineage.branches.is_empty() || self.is_ancestor(volume, lineage)
+    }
+
     fn is_ancestor(&self, volume: &VolumeName, lineage: &Lineage) -> bool {
         let primary = self.world.log.state().primary(volume);
         let data = primary.and_then(|it| self.cards[&it].places.get(volume));

@@ -28,6 +28,7 @@ use manager_core::requests::{RequestError, recovery, writers};
 use manager_core::state::State;
 use manager_core::state::backups::{BackupChange, PartResult};
 use manager_core::state::change::{Change, VolumeChange};
+use manager_core::state::primaries;
 use manager_core::state::volume_groups;
 use manager_core::state::volume_operations;
 use manager_core::status;
@@ -36,8 +37,9 @@ use std::collections::BTreeMap;
 const BOARDS_MAX: usize = 5;
 /// All nodes have reported their volumes so long after a blackout.
 const REPORT_SECONDS: u64 = 20;
-/// A node that has failed often gets new tasks only after 300 s.
-const RECOVERY_ROUNDS: u64 = 40;
+/// A deployment waits for its snapshot for 600 s, and a node that has failed often gets new tasks
+/// only after 300 s.
+const RECOVERY_ROUNDS: u64 = 64;
 const RECOVERY_ROUND_SECONDS: u64 = 15;
 /// A life has no Raft, and asks only while there is a leader.
 const QUORUM: status::Quorum = status::Quorum {
@@ -201,8 +203,12 @@ impl Life {
     /// Only the leader's list protects a volume here, like one that Docker Compose has created.
     fn prune(&mut self, node: NodeId) {
         let state = self.world.log.state();
-        let database = state.service_named(&format!("shop_{}", self.file.database));
-        let should_run = database.is_some_and(|it| state.tasks_of(it.id).any(|it| it.is_live()));
+        let rows = VolumeName::new(self.file.rows);
+        let should_run = state
+            .active_services()
+            .filter(|it| state.tasks_of(it.id).any(|it| it.is_live()))
+            .flat_map(|it| primaries::volumes_of_service(state, it))
+            .any(|it| it.name == rows);
 
         let machine = self.world.machine(node);
         let is_informed = should_run && self.is_working(node) && machine.agent.session().is_some();
@@ -580,6 +586,11 @@ impl Life {
     }
 
     fn deploy(&mut self, stack: &str) {
+        // No user can deploy twice within a millisecond.
+        if self.world.log.state().clock().at == self.world.stamp().at {
+            self.world.run_for(1);
+        }
+
         self.tell(format!("skep stack deploy {stack}    # {:?}", self.file));
         if let Err(refusal) = self.request_deployment(stack, None) {
             self.tell(format!("# refused: {refusal}"));
@@ -790,8 +801,16 @@ impl Life {
         self.world.machine_mut(node).milestone = card.milestone;
         self.world.machine_mut(node).stored_tasks.clear();
         *self.card(node) = card;
-        for volume in Vec::from_iter(self.cards[&node].places.keys().cloned()) {
-            if self.world.log.state().primary(&volume) == Some(node) {
+        for volume in super::file::VOLUMES.map(VolumeName::new) {
+            // skep cannot miss data that was destroyed before the node could report it.
+            let record = self.world.log.state().volume(&volume);
+            let is_unreported =
+                record.and_then(|it| it.phase_on(node)) == Some(VolumeHolderPhase::Expected);
+            let is_in_image = self.cards[&node].places.contains_key(&volume);
+
+            if record.and_then(|it| it.primary_node()) == Some(node)
+                && (is_in_image || is_unreported)
+            {
                 self.ledger
                     .tamper_with(&volume, self.last_row(node, &volume), self.world.now);
             }
