@@ -218,10 +218,9 @@ impl Storage {
                 on_host(move || if_exists(fs::remove_dir(&path)).map_err(disk(&path))).await?;
             }
         } else {
-            let now = runtime::clock::wall();
-            self.displaced()
-                .take_files(order, places, Some(now))
-                .await?;
+            // On any other node than the primary, these files may have been lying there for long.
+            let time = (order.source == order.target).then(runtime::clock::wall);
+            self.displaced().take_files(order, places, time).await?;
         }
         self.forget_markers(places).await?;
         on_host(move || write_atomic(&mark, &[]).map_err(disk(&mark))).await

@@ -3,7 +3,7 @@
 use super::replications::{Proposal, check_not_moving, check_target, unleased_writer_risks};
 use super::{Answer, backups, conflict};
 use crate::planner::draft::Draft;
-use crate::planner::replications::expiry;
+use crate::planner::replications::{expiry, failover};
 use crate::state::change::Change;
 use crate::state::lookup::{self, node_name};
 use crate::state::restore_points::PointCopy;
@@ -316,11 +316,30 @@ fn plan_in_place(
          a snapshot",
         list(&volumes)
     )];
+    risks.extend(newer_data_elsewhere(draft, name, &group, snapshot));
     risks.extend(side_effects(state, &group, &volumes, snapshot.target));
     if !state.is_up(group.primary) {
         risks.extend(unleased_writer_risks(draft, &group, &volumes));
     }
     Ok((volumes, risks))
+}
+
+/// A user who replaces lost data by a backup may not know that a node still has some.
+fn newer_data_elsewhere(
+    draft: &Draft<'_>,
+    name: &VolumeName,
+    group: &VolumeGroup,
+    restored: &Restorable,
+) -> Option<String> {
+    let state = draft.state;
+    let is_backup = matches!(restored.source, RestoreSource::Backup(_));
+    let is_lost = !state.is_up(group.primary) || failover::is_missing_on_primary(draft, group);
+    let has_copy =
+        state.standbys_of(name).next().is_some() || state.snapshots_of(name).next().is_some();
+
+    (is_backup && is_lost && has_copy).then(|| {
+        format!("a standby or a snapshot may have newer data: see `skep snapshot ls {name}`")
+    })
 }
 
 /// No node could run a task whose volumes have different primaries.

@@ -52,7 +52,8 @@ impl State {
             .then_some(first)
     }
 
-    /// Whether files that the node has under the volume's name would be unknown, and of no use.
+    /// Whether files that the node has under the volume's name would be of no use, and no snapshot
+    /// is waiting for them.
     pub(crate) fn is_stray_on(&self, node: NodeId, name: &VolumeName) -> bool {
         let Some(volume) = self.volume(name) else {
             return false;
@@ -60,9 +61,13 @@ impl State {
 
         // A primary that is no longer a member may be this very machine, which has joined again.
         let is_member = |it| self.node(it).is_some() && self.former_member(volume, it).is_none();
+        let is_awaited = self
+            .snapshots_of(name)
+            .any(|it| it.node == node && self.may_archive(it));
 
         volume.primary_node().is_some_and(is_member)
-            && !volume.holders.contains_key(&node)
+            && !is_awaited
+            && !volume.is_leaving(node)
             && self.operation_on(name).is_none()
             && self.is_unused_beside_primary(volume, node)
     }

@@ -121,6 +121,21 @@ fn a_removed_primary_that_joins_again_keeps_its_files_in_place() {
 }
 
 #[test]
+fn a_listed_copy_becomes_a_snapshot_only_if_no_user_has_left_it_behind() {
+    let listed = "service reader replicas=1 volume=data:ro scratch=data constraint=node.hostname==b
+         settle
+         volumes b data
+         plan
+         remove reader
+         settle";
+    let was_primary = "b was-primary data\nwork";
+    assert!(snapshots_after(&[listed, was_primary]).starts_with("b: former primary"));
+
+    let left_behind = "standby data manual\nwork\nscale db 0\nsettle\nset-primary data b\nwork";
+    assert!(!snapshots_after(&[left_behind]).contains("a: former primary"));
+}
+
+#[test]
 fn moves_do_not_push_out_the_daily_snapshots() {
     let moves = "write data\nmv data b\nwork\nwrite data\nmv data a\nwork\n".repeat(3);
     expect![[r#"

@@ -7,6 +7,7 @@ use crate::state::State;
 use crate::state::snapshots::{Snapshot, SnapshotChange, SnapshotState};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::volume::VolumeName;
+use common::volume::lineage::Lineage;
 use common::volume::replication::ReplicationWork;
 use common::volume::snapshot::SnapshotKind;
 use common::{NodeId, Timestamp};
@@ -140,8 +141,16 @@ fn next_stray(
     }
 
     let state = draft.state;
-    let is_stray = |it: &&VolumeName| state.is_stray_on(node, it);
-    let stray = BTreeSet::from_iter(inventory.lineages.keys().filter(is_stray).cloned());
+    let is_stray = |(name, marker): &(&VolumeName, &Lineage)| {
+        // After `volume update --primary`, the previous files stay, so that a user can go back.
+        let is_left_behind = state.volume(name).is_some_and(|volume| {
+            volume.holders.contains_key(&node) && marker.epoch < volume.epoch
+        });
+        state.is_stray_on(node, name) && !is_left_behind
+    };
+
+    let found = inventory.lineages.iter().filter(is_stray);
+    let stray = BTreeSet::from_iter(found.map(|(name, _)| name.clone()));
     if stray.is_empty() || !state.has_room_for_snapshot(node) {
         return None;
     }

@@ -12,6 +12,8 @@
 //! a old-image     the node starts from that copy, or else with an empty disk
 //! c has-removed-disk
 //!                 the node has the disk of a node that was removed
+//! b was-primary data
+//!                 the node has the volume with a marker, from a time that the state lacks
 //! work            the leader and all nodes that are up finish what they have to do
 //! ```
 
@@ -90,6 +92,12 @@ impl World {
                 let node = self.node(node).id;
                 *self.disk(node) = self.disk(removed).clone();
                 self.restart_agent(node);
+            }
+            [node, "was-primary", volume] => {
+                let node = self.node(node).id;
+                let data = self.disk(node).data(&VolumeName::new(*volume));
+                data.marker.count_snapshot(Author::default(), None);
+                self.report_disk(node);
             }
             ["work"] => self.work(),
             _ => return false,
