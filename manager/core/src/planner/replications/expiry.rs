@@ -53,7 +53,7 @@ fn if_present<'a>(draft: &Draft<'a>, snapshot: &'a Snapshot) -> Option<Present<'
 /// Data that was replaced without having changed is not listed twice.
 ///
 /// A copy on another node protects against the loss of a disk. So it only goes if the live data
-/// descends from it, and the standbys have taken over that job.
+/// descends from it, and a standby has taken over that job.
 fn is_duplicate(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
     let is_leftover = |it: &Snapshot| {
         matches!(
@@ -64,7 +64,7 @@ fn is_duplicate(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'
     let order = |it: &Snapshot| (is_leftover(it), it.version, it.id);
 
     let is_protected = relation_to_live_data(draft, candidate.content) == Relation::Ancestor
-        && has_complete_standbys(draft, candidate.snapshot);
+        && has_complete_standby(draft, candidate.snapshot);
 
     let is_original = |other: &Present<'_>| {
         order(other.snapshot) < order(candidate.snapshot)
@@ -74,11 +74,11 @@ fn is_duplicate(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'
     is_leftover(candidate.snapshot) && present.iter().any(is_original)
 }
 
-fn has_complete_standbys(draft: &Draft<'_>, snapshot: &Snapshot) -> bool {
+fn has_complete_standby(draft: &Draft<'_>, snapshot: &Snapshot) -> bool {
     let standbys = draft.state.standbys();
     standbys
         .filter(|it| it.overlaps(&snapshot.volumes))
-        .all(|it| draft.reported.content_of(it.id).is_some())
+        .any(|it| draft.reported.content_of(it.id).is_some())
 }
 
 fn is_outdated(draft: &Draft<'_>, candidate: &Present<'_>, present: &[Present<'_>]) -> bool {
