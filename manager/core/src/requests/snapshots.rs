@@ -14,8 +14,9 @@ use crate::state::volume_operations::{OperationChange, OperationKind};
 use crate::state::{State, primaries};
 use common::command::VolumeRestore;
 use common::time::calendar::rfc3339;
-use common::volume::lineage::Relation;
+use common::volume::lineage::{Lineage, Relation};
 use common::volume::replication::{Restore, RestoreSource};
+use common::volume::snapshot::SnapshotContent;
 use common::volume::{VolumeHolderPhase, VolumeName};
 use common::{IdGen, Name, NodeId, SnapshotId, WallTime};
 use std::collections::BTreeSet;
@@ -247,8 +248,25 @@ fn restorable(
         size_bytes: content.size_bytes,
         target: found.node(),
         preparation: found.retirement(),
-        doubts: Vec::new(),
+        doubts: empty_volumes(content),
     })
+}
+
+/// A node that had only some volumes of a group has made its snapshot with empty ones for the rest.
+fn empty_volumes(content: &SnapshotContent) -> Vec<String> {
+    let absent = content
+        .lineages
+        .iter()
+        .filter(|(_, it)| content.is_plain && **it == Lineage::default());
+
+    absent
+        .map(|(name, _)| {
+            format!(
+                "the snapshot lacks {}, which will be empty",
+                name.describe()
+            )
+        })
+        .collect()
 }
 
 fn is_contained_in_live_data(draft: &Draft<'_>, found: Found<'_>) -> bool {
