@@ -108,15 +108,15 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
     };
 
     let mut tasks = draft.tasks_of(found.id);
+    let runs = |task: &Task| task.is_live() && task.status.state == TaskState::Running;
     let is_met = match condition {
         // A short task may end before it is reported as running.
         DependencyCondition::Started => {
             let has_run = |task: &Task| task.ran >= Some(found.stop.started_at);
-            tasks.any(|it| has_run(it) || it.status.state == TaskState::Complete)
+            // A stack may be started again before its last service has stopped.
+            tasks.any(|it| has_run(it) || runs(it) || it.status.state == TaskState::Complete)
         }
-        DependencyCondition::Healthy => {
-            tasks.any(|it| it.is_live() && it.status.state == TaskState::Running)
-        }
+        DependencyCondition::Healthy => tasks.any(runs),
         DependencyCondition::CompletedSuccessfully => {
             let done = tasks.filter(|it| it.status.state == TaskState::Complete);
             let done: BTreeSet<Slot> = done.map(|it| it.slot).collect();

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 
-use crate::world::check;
+use crate::world::{check, last_output};
 
 #[test]
 fn services_start_after_their_dependencies() {
@@ -153,6 +153,23 @@ fn circular_dependencies_are_removed_together() {
             service hen dropped
         "#]],
     );
+}
+
+#[test]
+fn a_stack_starts_again_although_its_last_service_has_not_stopped() {
+    let output = last_output(
+        "node a
+         service web replicas=1 needs=db stack=app
+         service db replicas=1 stack=app
+         settle
+         stack stop
+         plan
+         web.1 shutdown
+         advance 1s
+         stack start
+         plan",
+    );
+    assert!(output.contains("web.1 on a new"), "{output}");
 }
 
 #[test]
