@@ -6,6 +6,7 @@ use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot::{self, SlotView};
 use crate::planner::restart::Restart;
 use crate::planner::task_counts::{completed_slots, desired_tasks};
+use crate::requests::stacks;
 use crate::state::State;
 use common::IdGen;
 use common::service::update::UpdateState;
@@ -379,6 +380,7 @@ pub(super) fn rollback_with_data(state: &State, service: &Service) -> Option<Str
     if !usable.contains(&point) || state.point_being_saved(stack).is_some() {
         return None;
     }
+    stacks::stop_services(state, stack).ok()?;
 
     Some(match usable.len() {
         1 => format!("skep stack rollback --with-data {stack}"),

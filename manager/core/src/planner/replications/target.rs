@@ -8,7 +8,7 @@ use crate::state::volume_groups::{self, VolumeGroup};
 use common::NodeId;
 use common::node::Node;
 use common::service::Service;
-use common::volume::{VolumeHolderPhase, VolumeName};
+use common::volume::{PathState, VolumeHolderPhase, VolumeName};
 use std::cmp::Reverse;
 
 /// Why a node cannot become the primary. The text follows the node's name.
@@ -38,6 +38,12 @@ pub(crate) enum Unsuitable {
     Anchored { volume: VolumeName, node: String },
     #[error("lacks {}, which the same tasks need and which is on {on}", volume.describe())]
     Apart { volume: VolumeName, on: String },
+    #[error(
+        "can't take only a part of what the same tasks need: first return the lost {} to the rest \
+         with `skep volume update --primary {primary} {lost}`",
+        lost.describe()
+    )]
+    LostApart { lost: VolumeName, primary: String },
 }
 
 impl Unsuitable {
@@ -131,16 +137,7 @@ pub(crate) fn check_can_run(
         .iter()
         .find(|it| state.primary(it) != Some(node.id))
     {
-        if let Some(other) = volume_groups::group_of(state, volume) {
-            return Err(Unsuitable::Apart {
-                volume: volume.clone(),
-                on: state.holder_name(volume, other.primary),
-            });
-        }
-        return Err(Unsuitable::Anchored {
-            volume: volume.clone(),
-            node: node.name.to_string(),
-        });
+        return Err(lacks_anchor(draft, group, volume, node));
     }
 
     let mut tasks = Vec::new();
@@ -153,6 +150,37 @@ pub(crate) fn check_can_run(
         tasks.push((service, count));
     }
     scheduler::check_room(draft, &tasks, node.id).map_err(|(service, it)| cannot_run(service, it))
+}
+
+fn lacks_anchor(
+    draft: &Draft<'_>,
+    group: &VolumeGroup,
+    anchor: &VolumeName,
+    node: &Node,
+) -> Unsuitable {
+    let state = draft.state;
+    let volume = anchor.clone();
+    let Some(other) = volume_groups::group_of(state, anchor) else {
+        let node = node.name.to_string();
+        return Unsuitable::Anchored { volume, node };
+    };
+
+    // A restore then brings back all of it.
+    for (lost, from, to) in [
+        (anchor, other.primary, group.primary),
+        (group.name(), group.primary, other.primary),
+    ] {
+        if draft.volume_state(from, lost) == Some(PathState::Missing)
+            && let Some(primary) = state.node(to)
+        {
+            let lost = lost.clone();
+            let primary = primary.name.to_string();
+            return Unsuitable::LostApart { lost, primary };
+        }
+    }
+
+    let on = state.holder_name(anchor, other.primary);
+    Unsuitable::Apart { volume, on }
 }
 
 /// A node installs no copy under a running container, which would go on with the replaced data.

@@ -201,6 +201,7 @@ fn other_primary(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Optio
         return Some(action.remedy(format!("move the data to {}", node.name)));
     }
 
+    requests::volumes::set_primary(state, volume.as_str(), node.name.as_str()).ok()?;
     let purpose = format!("use {}, after you have copied the data there", node.name);
     Some(remedy(
         purpose,
