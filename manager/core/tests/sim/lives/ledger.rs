@@ -25,6 +25,8 @@ pub(super) struct Ledger {
     transactions: Vec<Vec<(VolumeName, u32)>>,
     /// The owner has split the volumes of a group since the transactions before this row.
     first_whole_transaction: u32,
+    /// The same for two volumes, of which only one was replaced.
+    separated: BTreeMap<[VolumeName; 2], u32>,
     /// The rows that a database has acknowledged, and that must still exist.
     pub(super) confirmed: BTreeSet<u32>,
     volumes: BTreeMap<VolumeName, History>,
@@ -122,22 +124,18 @@ impl Ledger {
         self.first_whole_transaction = self.row_count() as u32;
     }
 
-    /// A restore or a failover may cover only some of a task's volumes, or of those that were
-    /// written together with them.
-    fn note_partial_replacement(&mut self, mounted: &[VolumeName]) {
-        let mut group = BTreeSet::from_iter(mounted.iter().cloned());
-        for volume in mounted {
-            if let Some(row) = self.history(volume).current() {
-                let partners = self.transactions[row as usize].iter();
-                group.extend(partners.map(|(it, _)| it.clone()));
-            }
-        }
-
-        let replaced = group
+    /// A restore or a failover may cover only some of the volumes that were written together.
+    fn note_partial_replacement(&mut self) {
+        let (replaced, others): (Vec<_>, Vec<_>) = self
+            .volumes
             .iter()
-            .filter(|it| !self.history(it).statements.is_empty());
-        if (1..group.len()).contains(&replaced.count()) {
-            self.split_groups();
+            .partition(|(_, it)| !it.statements.is_empty());
+
+        for (one, _) in &replaced {
+            for (other, _) in &others {
+                self.separated
+                    .insert(pair(one, other), self.transactions.len() as u32);
+            }
         }
     }
 
@@ -301,7 +299,7 @@ impl Life {
         let mut volumes = Vec::from_iter(volumes_of(writer));
         volumes.retain(|it| !self.is_abandoned(node, writer, it));
 
-        self.ledger.note_partial_replacement(&volumes);
+        self.ledger.note_partial_replacement();
 
         for volume in volumes {
             let found = self.last_row(node, &volume);
@@ -326,12 +324,18 @@ impl Life {
             if is_settled {
                 history.statements.clear();
             }
-            self.check_transaction_is_whole(node, writer, found);
+            self.check_transaction_is_whole(node, writer, &volume);
         }
     }
 
     /// The volumes of a task must be from the same instant.
-    fn check_transaction_is_whole(&mut self, node: NodeId, writer: &RunningWriter, last: LastRow) {
+    fn check_transaction_is_whole(
+        &mut self,
+        node: NodeId,
+        writer: &RunningWriter,
+        own: &VolumeName,
+    ) {
+        let last = self.last_row(node, own);
         let Some(last) = last.filter(|it| *it >= self.ledger.first_whole_transaction) else {
             return;
         };
@@ -340,7 +344,10 @@ impl Life {
             let data = self.cards[&node].places.get(volume);
             let has_row = data.is_some_and(|it| it.rows.binary_search(row).is_ok());
 
-            if !has_row && volumes_of(writer).any(|it| it == *volume) {
+            let separated_at = self.ledger.separated.get(&pair(own, volume));
+            let is_together = separated_at.is_none_or(|it| last >= *it);
+
+            if !has_row && is_together && volumes_of(writer).any(|it| it == *volume) {
                 let detail = format!("{node} has row {last}, but {volume} lacks row {row}");
                 return self.world.report_violation(Rule::StartsWithItsData, detail);
             }
@@ -395,6 +402,10 @@ impl Life {
 
 fn volumes_of(writer: &RunningWriter) -> impl Iterator<Item = VolumeName> {
     writer.mounts.iter().map(|it| VolumeName::new(&it.source))
+}
+
+fn pair(one: &VolumeName, other: &VolumeName) -> [VolumeName; 2] {
+    [one.min(other).clone(), one.max(other).clone()]
 }
 
 /// A task and a service belong to the stack with which their name begins.

@@ -166,7 +166,15 @@ impl Life {
             self.follow_remedies();
         }
 
-        let detail = format!("these do not run: {:?}", self.stalled_services());
+        let problems = self
+            .world
+            .view()
+            .map_or_default(|it| status::problems(it, QUORUM));
+        let summaries = Vec::from_iter(problems.iter().map(|it| (&it.summary, &it.reason)));
+        let detail = format!(
+            "these do not run: {:?}, {summaries:?}",
+            self.stalled_services()
+        );
         self.world.report_violation(Rule::Replicas, detail);
     }
 

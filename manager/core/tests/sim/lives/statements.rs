@@ -33,9 +33,11 @@ impl Life {
     pub(super) fn note_restored_cluster(&mut self, restored: &State) {
         for volume in super::file::VOLUMES.map(VolumeName::new) {
             let primary = restored.primary(&volume);
-            let statement = match primary.map(|it| self.last_row(it, &volume)) {
-                Some(Some(row)) => Statement::GoesBackTo(Some(row)),
-                Some(None) => continue,
+            let statement = match primary {
+                Some(node) if !self.world.machine(node).engine.has_volume(volume.as_str()) => {
+                    continue;
+                }
+                Some(node) => Statement::GoesBackTo(self.last_row(node, &volume)),
                 None => Statement::Unknown,
             };
             self.ledger.note(&volume, statement);
