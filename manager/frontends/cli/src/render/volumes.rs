@@ -229,7 +229,7 @@ mod tests {
         "#]]
         .assert_eq(&list(&sample()[2..]).table());
         expect![[r#"
-            {"Copies":"","Driver":"local","Failover":"","Primary":"rasp11 (down)","PrimaryReason":"where its first task was placed","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
+            {"Copies":"","Driver":"local","Failover":"","Labels":"keep=yes","LastBackup":"","Name":"shop_data","Nodes":"rasp11 (down)","Primary":"rasp11 (down)","PrimaryReason":"where its first task was placed","Scope":"local","Services":"shop_db","Size":"N/A","Standby":""}
         "#]].assert_eq(&list(&sample()[..1]).json());
         expect![[r#"
             [
