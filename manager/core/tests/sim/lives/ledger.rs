@@ -155,8 +155,12 @@ impl Ledger {
         self.sharing.insert(pair_of_owners(one, other));
     }
 
+    /// A yes for a stack also covers the container of Docker Compose to which it is given back.
     fn may_share(&self, one: &str, other: &str) -> bool {
+        let stacks = pair_of_owners(&one.replace('-', "_"), &other.replace('-', "_"));
+
         self.sharing.contains(&pair_of_owners(one, other))
+            || stacks[0] != stacks[1] && self.sharing.contains(&stacks)
     }
 
     fn history(&mut self, volume: &VolumeName) -> &mut History {
