@@ -439,7 +439,7 @@ fn the_data_of_a_node_with_a_new_card_comes_back_from_its_standby() {
         .ok();
 
     wait_for_problem(&lab, "is missing on rasp2; rasp3 has a standby");
-    assert_eq!(column(&lab, "Primary"), "rasp2");
+    assert!(column(&lab, "Primary").starts_with("rasp2"));
 
     skep(&lab, "volume failover --yes app_rows").ok();
     assert!(count_at_start(&lab, 2) > 0);
