@@ -281,6 +281,7 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
                 volumes,
                 target: group.primary,
                 epoch: 0,
+                rank: Vec::new(),
             }));
         }
 

@@ -391,6 +391,7 @@ fn propose_move(
         volumes: group.volumes.clone(),
         target,
         epoch: 0,
+        rank: Vec::new(),
     };
 
     let mut risks = left_behind(draft, group);

@@ -77,6 +77,7 @@ pub fn restore(draft: &Draft<'_>, given: &VolumeRestore, ids: &mut IdGen) -> Ans
         volumes,
         target: snapshot.target,
         epoch: draft.reported.next_epoch(state),
+        rank: Vec::new(),
     }));
     Ok(Proposal {
         changes,

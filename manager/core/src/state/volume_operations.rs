@@ -39,7 +39,7 @@ pub struct VolumeOperation {
     pub target: NodeId,
     /// The volumes have at least this epoch afterwards.
     pub epoch: u64,
-    /// The rank of what the target had when the step began. It is empty if that is unknown.
+    /// The target must install data with at least this rank. It is empty if that is unknown.
     pub rank: Vec<Rank>,
     pub started_at: Timestamp,
     pub step: Step,
@@ -85,6 +85,7 @@ pub enum OperationChange {
         volumes: BTreeSet<VolumeName>,
         target: NodeId,
         epoch: u64,
+        rank: Vec<Rank>,
     },
     Advance {
         id: SnapshotId,
@@ -251,7 +252,8 @@ impl State {
                 volumes,
                 target,
                 epoch,
-            } => self.start_operation(*id, kind, volumes, *target, *epoch)?,
+                rank,
+            } => self.start_operation(*id, kind, volumes, *target, *epoch, rank)?,
             OperationChange::Advance {
                 id,
                 base,
@@ -262,7 +264,14 @@ impl State {
                 if !self.may_advance(&operation, *step) {
                     return Err(Conflict::Outdated);
                 }
-                operation.rank.clone_from(rank);
+                if *step
+                    == (Step::Installing {
+                        has_all_writes: true,
+                    })
+                    || *rank > operation.rank
+                {
+                    operation.rank.clone_from(rank);
+                }
                 self.enter_step(operation, *step);
             }
             OperationChange::Complete {
@@ -355,6 +364,7 @@ impl State {
         volumes: &BTreeSet<VolumeName>,
         target: NodeId,
         epoch: u64,
+        rank: &[Rank],
     ) -> Result<(), Conflict> {
         let first = volumes.first().ok_or(Conflict::Outdated)?;
         self.node(target).ok_or(Conflict::NoSuchNode(target))?;
@@ -387,7 +397,7 @@ impl State {
                 .expect("each volume has a primary by now"),
             target,
             epoch,
-            rank: Vec::new(),
+            rank: rank.to_vec(),
             started_at: self.clock().at,
             step,
             since: self.clock(),

@@ -102,6 +102,10 @@ pub(crate) fn start(draft: &Draft<'_>, standby: &Standby, initiator: Initiator) 
         volumes: standby.volumes.clone(),
         target: standby.node,
         epoch: draft.reported.next_epoch(draft.state),
+        rank: draft
+            .reported
+            .content_of(standby.id)
+            .map_or_default(SnapshotContent::rank),
     })
 }
 
