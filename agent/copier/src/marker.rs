@@ -9,8 +9,9 @@ use crate::sender::error::SendError;
 use crate::sender::source::{self, Source, Volume, file_type, status_of};
 use crate::sender::stamp;
 use crate::xattrs::proc_path;
+use common::WallTime;
 use common::volume::lineage::{Author, Fingerprint, Lineage, Marker};
-use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, ResolveFlags};
+use rustix::fs::{CWD, Dir, FileType, Mode, OFlags, ResolveFlags, Statx, StatxTimestamp};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
@@ -37,6 +38,8 @@ pub struct MarkedVolume {
 pub struct Examined {
     pub lineage: Lineage,
     pub size_bytes: u64,
+    /// When a file was last written. It is for users, and decides nothing.
+    pub written_at: WallTime,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -50,6 +53,7 @@ struct Stored {
 struct Totals {
     stamps: u64,
     size_bytes: u64,
+    written_at: WallTime,
 }
 
 impl MarkedVolume {
@@ -79,6 +83,7 @@ impl MarkedVolume {
             Ok(Examined {
                 lineage: marker.state_of(fingerprint(source, totals.stamps), random() as u32),
                 size_bytes: totals.size_bytes,
+                written_at: totals.written_at,
             })
         })
     }
@@ -237,6 +242,8 @@ fn add_entry(
         .stamps
         .wrapping_add(stamp::fingerprint(&status, name == "."));
 
+    totals.written_at = totals.written_at.max(written_at(&status));
+
     match file_type(&status) {
         FileType::RegularFile => totals.size_bytes += source::stored_bytes(&status),
         // No sync can have copied deeper folders, so there is no fingerprint to compare with.
@@ -253,6 +260,17 @@ fn add_entry(
         _ => {}
     }
     Ok(())
+}
+
+/// A program can set the mtime to the future, and a copy renews only the ctime.
+fn written_at(status: &Statx) -> WallTime {
+    let millis = |time: StatxTimestamp| {
+        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
+        seconds
+            .saturating_mul(1_000)
+            .saturating_add(u64::from(time.tv_nsec / 1_000_000))
+    };
+    WallTime(millis(status.stx_mtime).min(millis(status.stx_ctime)))
 }
 
 fn random() -> u64 {

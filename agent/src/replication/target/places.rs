@@ -9,7 +9,6 @@ use crate::engine::ContainerEngine;
 use crate::engine::mount_points::has_data;
 use crate::replication::{copies_folder_for, describe, name_in_copy};
 use agent_core::replication::leaves_alone;
-use common::WallTime;
 use common::volume::replication::{ReplicatedVolume, ReplicationOrder};
 use common::volume::snapshot::SnapshotContent;
 use common::volume::{VolumeKind, bound_folder};
@@ -101,9 +100,9 @@ impl Storage {
 
         let is_uninstalled = self.content(order).await?.is_some_and(|it| !it.is_plain);
         if !is_uninstalled {
-            self.take_files(order, &places, None).await?;
+            self.take_files(order, &places).await?;
         }
-        self.displaced().take_files(order, &places, None).await?;
+        self.displaced().take_files(order, &places).await?;
         self.forget_markers(&places).await?;
 
         // No task may ever find an empty volume here, even if a recovered state sends it back.
@@ -218,9 +217,7 @@ impl Storage {
                 on_host(move || if_exists(fs::remove_dir(&path)).map_err(disk(&path))).await?;
             }
         } else {
-            // On any other node than the primary, these files may have been lying there for long.
-            let time = (order.source == order.target).then(runtime::clock::wall);
-            self.displaced().take_files(order, places, time).await?;
+            self.displaced().take_files(order, places).await?;
         }
         self.forget_markers(places).await?;
         on_host(move || write_atomic(&mark, &[]).map_err(disk(&mark))).await
@@ -278,7 +275,6 @@ impl Storage {
         &self,
         order: &ReplicationOrder,
         places: &[Place],
-        time: Option<WallTime>,
     ) -> Result<(), TargetError> {
         let before = self.content(order).await?;
         let mut has_files = false;
@@ -291,10 +287,7 @@ impl Storage {
 
         let folder = self.find_or_create_folder(order).await?;
         let places = self.own_places(places);
-        let content = before.unwrap_or(SnapshotContent {
-            time,
-            ..SnapshotContent::default()
-        });
+        let content = before.unwrap_or_default();
         on_host(move || move_into(&folder, &places, content)).await?;
 
         let volumes = Vec::from_iter(order.volumes.iter().map(|it| it.name.as_str()));
@@ -354,6 +347,7 @@ fn move_into(
         if place.files.path.exists() {
             let examined = place.files.examine().map_err(copier::InstallError::from)?;
             *lineage = examined.lineage;
+            content.time = content.time.max(Some(examined.written_at));
             content.size_bytes += if is_new { examined.size_bytes } else { 0 };
         } else {
             *lineage = Default::default();
