@@ -505,6 +505,14 @@ fn failover_risks(
     if !state.is_up(group.primary) {
         risks.extend(unleased_writer_risks(draft, group, volumes));
     }
+    if let Some(snapshot) = failover::newer_snapshot(draft, group.name()) {
+        risks.push(format!(
+            "snapshot {} on {} is newer than the standby (see `skep snapshot ls {}`)",
+            snapshot.id,
+            node_name(state, snapshot.node),
+            group.name()
+        ));
+    }
     for missing in group.volumes.difference(volumes) {
         risks.push(format!(
             "the standby lacks {}, which stays on {primary}",

@@ -226,12 +226,7 @@ fn of_failed_primary(
         return Some(Problem {
             caused_by,
             reason: may_be_unmounted.then(|| hint.to_owned()),
-            ..Problem::with_remedy(
-                ProblemKind::FailoverPossible,
-                subject(group),
-                summary,
-                fail_over(view, group, volume)?,
-            )
+            ..with_standby(view, group, volume, summary)?
         });
     }
 
@@ -294,12 +289,7 @@ fn of_missing_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem
         "{failure}; {} has a standby",
         node_name(view.state, standby)
     );
-    Some(Problem::with_remedy(
-        ProblemKind::FailoverPossible,
-        subject(group),
-        summary,
-        fail_over(view, group, name)?,
-    ))
+    with_standby(view, group, name, summary)
 }
 
 /// A standby stops syncing if the live data doesn't descend from what it has.
@@ -329,6 +319,26 @@ pub(super) fn of_diverged_standby(view: ClusterView<'_>, group: &VolumeGroup) ->
         ));
     }
     problem.remedies.push(snapshots::keep_live_data(name));
+    Some(problem)
+}
+
+fn with_standby(
+    view: ClusterView<'_>,
+    group: &VolumeGroup,
+    volume: &VolumeName,
+    summary: String,
+) -> Option<Problem> {
+    let failover = fail_over(view, group, volume)?;
+    let mut problem = Problem::with_remedy(
+        ProblemKind::FailoverPossible,
+        subject(group),
+        summary,
+        failover,
+    );
+
+    if let Some(remedy) = snapshots::use_newest(view, volume) {
+        problem.remedies.insert(0, remedy);
+    }
     Some(problem)
 }
 

@@ -5,7 +5,7 @@ use super::data::group_problem;
 use super::diagnosis::remedy;
 use super::volume_views::presence;
 use crate::planner::draft::Draft;
-use crate::planner::replications::expiry;
+use crate::planner::replications::{expiry, failover};
 use crate::requests::snapshots::{remove, restore};
 use crate::state::lookup::node_name;
 use crate::state::snapshots::{Snapshot, SnapshotState};
@@ -73,6 +73,23 @@ pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<
 }
 
 const OLD_DATA_CAUSE: &str = "its folder was replaced, its node started from an old disk image, or the cluster was recovered";
+
+/// Returns the remedy for lost data that loses the least, if that is a snapshot.
+pub(super) fn use_newest(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
+    let snapshot = view.with_draft(|draft| {
+        let snapshot = failover::newer_snapshot(draft, volume)?;
+        can_restore(draft, snapshot.id, volume).then_some((snapshot.id, snapshot.node))
+    });
+    let (id, node) = snapshot?;
+
+    Some(remedy(
+        format!(
+            "restore the newest snapshot, which is on {}",
+            node_name(view.state, node)
+        ),
+        format!("skep snapshot restore {} {id}", quoted(volume)),
+    ))
+}
 
 pub(super) fn keep_live_data(volume: &VolumeName) -> Remedy {
     let volume = volume.to_string();

@@ -128,11 +128,37 @@ fn a_listed_copy_becomes_a_snapshot_only_if_no_user_has_left_it_behind() {
          plan
          remove reader
          settle";
-    let was_primary = "b was-primary data\nwork";
+    let was_primary = "b has-newer data\nwork";
     assert!(snapshots_after(&[listed, was_primary]).starts_with("b: former primary"));
 
     let left_behind = "standby data manual\nwork\nscale db 0\nsettle\nset-primary data b\nwork";
     assert!(!snapshots_after(&[left_behind]).contains("a: former primary"));
+}
+
+#[test]
+fn a_snapshot_that_is_newer_than_the_standby_is_the_first_remedy() {
+    let after = |commands: &[&str], last| {
+        output_after(
+            "",
+            &format!("{}\ndown a\nplan\n{last}", commands.join("\n")),
+        )
+    };
+
+    // The node `c` has had the data for a while, which a recovered state would not know.
+    let elsewhere = "node c\nc has-newer data\nplan\nc synced\nplan\nc synced\nplan";
+    let health = after(&[FIRST_DAY, elsewhere], "health");
+    assert!(
+        health.contains(r#"["skep snapshot restore data "#),
+        "{health}"
+    );
+
+    let question = after(&[FIRST_DAY, elsewhere], "ask-failover data");
+    assert!(
+        question.contains("on c is newer than the standby"),
+        "{question}"
+    );
+
+    assert!(!after(&[FIRST_DAY], "health").contains("snapshot restore"));
 }
 
 #[test]

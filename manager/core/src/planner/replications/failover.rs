@@ -13,6 +13,7 @@ use crate::planner::reported_state::Synced;
 use crate::state::State;
 use crate::state::change::Change;
 use crate::state::lookup::{node_name, slot_name};
+use crate::state::snapshots::Snapshot;
 use crate::state::standbys::Standby;
 use crate::state::volume_groups::{self, VolumeGroup};
 use crate::state::volume_operations::{
@@ -22,6 +23,7 @@ use common::formats::units::display_duration;
 use common::node::{DownReason, NodeState};
 use common::task::Task;
 use common::volume::PathState;
+use common::volume::VolumeName;
 use common::volume::snapshot::SnapshotContent;
 use common::volume::standby::StandbyPolicy;
 use common::{Name, NodeId, Timestamp};
@@ -93,6 +95,34 @@ pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Cand
         )
     });
     candidates
+}
+
+/// Returns the newest snapshot of the volume, if it has changes that each standby lacks and no user
+/// has left behind. A move leaves one, and so does the recovery of an old state.
+pub(crate) fn newer_snapshot<'a>(draft: &Draft<'a>, volume: &VolumeName) -> Option<&'a Snapshot> {
+    let state = draft.state;
+    let epoch = state.volume(volume)?.epoch;
+
+    let lineage_of = |it: &'a Snapshot| it.content()?.lineages.get(volume);
+    let (snapshot, lineage) = state
+        .snapshots()
+        .filter_map(|it| Some((it, lineage_of(it)?)))
+        .filter(|(_, it)| it.epoch >= epoch && !it.branches.is_empty())
+        .max_by_key(|(_, it)| it.rank())?;
+
+    let is_older = |standby: &Standby| {
+        draft
+            .reported
+            .last_report_on(standby.id)
+            .is_some_and(|report| {
+                let copied = report
+                    .content
+                    .as_ref()
+                    .and_then(|it| it.lineages.get(volume));
+                copied.is_none_or(|it| it.rank() < lineage.rank())
+            })
+    };
+    state.standbys_of(volume).all(is_older).then_some(snapshot)
 }
 
 pub(crate) fn start(draft: &Draft<'_>, standby: &Standby, initiator: Initiator) -> Change {

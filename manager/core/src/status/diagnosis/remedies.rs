@@ -7,6 +7,7 @@ use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::{primaries, volume_groups};
 use crate::status::service::rollback_with_data;
+use crate::status::snapshots;
 use crate::status::{ClusterView, data};
 use common::container::{ImageShare, MountSource};
 use common::formats::text::quoted;
@@ -61,18 +62,18 @@ pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName
 /// A standby is usually the newest. Between a snapshot and a backup, the user has to choose. If
 /// the node of the standby is down, it may never return.
 fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
+    let mut remedies = Vec::from_iter(snapshots::use_newest(view, volume));
     let backup = use_backup(view, volume).or_else(|| use_former_repository(view, volume));
 
     if let Some(remedy) = use_standby(view, volume) {
         let is_down = matches!(remedy.action, Some(RemedyAction::ShowNode { .. }));
-        return std::iter::once(remedy)
-            .chain(backup.filter(|_| is_down))
-            .collect();
+        remedies.push(remedy);
+        remedies.extend(backup.filter(|_| is_down));
+    } else {
+        remedies.extend(use_snapshot(view, volume));
+        remedies.extend(backup);
     }
-    use_snapshot(view, volume)
-        .into_iter()
-        .chain(backup)
-        .collect()
+    remedies
 }
 
 fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
@@ -108,8 +109,8 @@ pub(in crate::status) fn use_snapshot(
     view: ClusterView<'_>,
     volume: &VolumeName,
 ) -> Option<Remedy> {
-    let mut snapshots = crate::status::snapshots(view).into_iter();
-    snapshots.find(|it| it.volumes.contains(volume) && it.status != SnapshotStatus::Missing)?;
+    let mut listed = snapshots(view).into_iter();
+    listed.find(|it| it.volumes.contains(volume) && it.status != SnapshotStatus::Missing)?;
 
     let command = format!("skep snapshot ls {}", quoted(volume));
     Some(remedy(
@@ -291,7 +292,9 @@ impl Remedies<'_> {
             Some(DeploymentStep::Stopped(StopReason::DataRollbackFailed(_))) => {
                 let purpose =
                     "give up the rollback, and run your file on data that may be partly old";
-                Some(remedy(purpose, "skep stack deploy".to_owned()))
+                let again = rollback_with_data(self.view.state, self.service)
+                    .map(|command| remedy("try the rollback again", command));
+                again.or_else(|| Some(remedy(purpose, "skep stack deploy".to_owned())))
             }
             Some(_) | None => {
                 let stack = stack.to_string();

@@ -12,8 +12,8 @@
 //! a old-image     the node starts from that copy, or else with an empty disk
 //! c has-removed-disk
 //!                 the node has the disk of a node that was removed
-//! b was-primary data
-//!                 the node has the volume with a marker, from a time that the state lacks
+//! b has-newer data
+//!                 the node has been the primary since, in a time that the state lacks
 //! work            the leader and all nodes that are up finish what they have to do
 //! ```
 
@@ -93,10 +93,14 @@ impl World {
                 *self.disk(node) = self.disk(removed).clone();
                 self.restart_agent(node);
             }
-            [node, "was-primary", volume] => {
-                let node = self.node(node).id;
-                let data = self.disk(node).data(&VolumeName::new(*volume));
+            [node, "has-newer", volume] => {
+                let volume = VolumeName::new(*volume);
+                let primary = self.state.primary(&volume).expect("it has a primary");
+                let mut data = self.disk(primary).data(&volume).clone();
                 data.marker.count_snapshot(Author::default(), None);
+
+                let node = self.node(node).id;
+                self.disk(node).live.insert(volume, data);
                 self.report_disk(node);
             }
             ["work"] => self.work(),
