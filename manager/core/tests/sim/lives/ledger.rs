@@ -141,11 +141,18 @@ impl Ledger {
 
     /// Call this when the owner has changed the live data by hand, which makes it a real state.
     pub(super) fn tamper_with(&mut self, volume: &VolumeName, state: LastRow, now: u64) {
-        // A move that is under way may have copied the previous state already.
         let history = self.history(volume);
-        history
-            .statements
-            .push(Statement::GoesBackTo(history.current()));
+        let previous = history.current();
+
+        // A restore may have ended without a task having seen its data.
+        for statement in &history.statements {
+            if let Statement::GoesBackTo(restored) | Statement::Since(restored) = statement {
+                history.states.push((now, *restored));
+            }
+        }
+
+        // A move that is under way may have copied the previous state already.
+        history.statements.push(Statement::GoesBackTo(previous));
         history.states.push((now, state));
         self.split_groups();
     }
