@@ -113,7 +113,13 @@ fn a_former_primary_moves_its_files_into_a_snapshot() {
 #[test]
 fn a_removed_primary_that_joins_again_keeps_its_files_in_place() {
     // The markers may be reported before the volumes, by which the leader recognizes the machine.
-    let joins_again = "down a\nremove-node a\nnode back hostname=a\nback has-removed-disk\nplan";
+    let joins_again = "write data
+         down a
+         remove-node a
+         node back hostname=a
+         back has-removed-disk
+         plan
+         back synced";
     assert_eq!(
         snapshots_after(&[FIRST_DAY, joins_again, "volumes back data\nwork"]),
         "b: daily 1, Ancestor"
