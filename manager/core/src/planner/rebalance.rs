@@ -217,7 +217,7 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
 
     let deadline = new.created.at + PROGRESS_DEADLINE_DEFAULT;
     let failure = failure_of(draft, &new, deadline);
-    if failure.is_some() || !is_movable(draft, service) {
+    if failure.is_some() || service.stop.is_stopped || !is_movable(draft, service) {
         // As history of the slot, it would count as the slot's last task.
         draft.raise_desired(new.id, DesiredState::Remove);
         return end_move(draft, service, failure);

@@ -237,7 +237,7 @@ impl State {
         let now = self.clock();
 
         if is_stopped {
-            service.rebalancing = Default::default();
+            service.rebalancing.failed_move = None;
             schedule::stop(&mut service.schedule, now);
         } else if service.stop.is_stopped {
             service.stop.started_at = now.at;
