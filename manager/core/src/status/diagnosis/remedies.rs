@@ -314,9 +314,23 @@ impl Remedies<'_> {
             .collect()
     }
 
+    /// A migration that waits for the missing service keeps any other deployment from starting.
+    fn create_dependency(&self, name: &str) -> Remedy {
+        let stack = self.service.spec.stack.as_ref();
+        let deployment = stack.and_then(|it| Some((it, self.view.state.deployment(it)?)));
+
+        match deployment {
+            Some((stack, it)) if matches!(it.step, DeploymentStep::Migration(_)) => remedy(
+                format!("end the deployment that is waiting, so that you can deploy {name}"),
+                format!("skep stack cancel {stack}"),
+            ),
+            Some(_) | None => remedy(format!("create {name}"), "skep stack deploy".to_owned()),
+        }
+    }
+
     pub(super) fn of_dependencies(&self) -> Vec<Remedy> {
         let of_dependency = |name: &str| match self.view.state.service_named(name) {
-            None => remedy(format!("create {name}"), "skep stack deploy".to_owned()),
+            None => self.create_dependency(name),
             Some(it) if it.spec.mode == (Mode::Replicated { replicas: 0 }) => {
                 scale(&format!("start {name}"), it, 1)
             }
