@@ -21,7 +21,7 @@ use common::task::{Failure, Task, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::PathState;
 use common::volume::VolumeName;
-use common::{Name, NodeId, ServiceId};
+use common::{IdGen, Name, NodeId, ServiceId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -271,6 +271,21 @@ impl Remedies<'_> {
         Some(RemedyAction::RollBack { service }.remedy(format!("return to version {to}")))
     }
 
+    /// Returns `None` while it would be refused, as when the node of its snapshot is down.
+    fn rollback_with_data(&self, purpose: &str) -> Option<Remedy> {
+        let state = self.view.state;
+        let command = rollback_with_data(state, self.service)?;
+
+        let stack = self.service.spec.stack.as_ref()?;
+        let version = state.point_before_upgrade_of(self.service)?.stack_version;
+        let mut ids = IdGen::from_seed(0);
+        let is_accepted = self.view.with_draft(|draft| {
+            requests::stacks::roll_back_with_data(draft, stack, Some(version), &mut ids).is_ok()
+        });
+
+        is_accepted.then(|| remedy(purpose, command))
+    }
+
     fn scale_down(&self) -> Option<Remedy> {
         let ServiceStatus {
             running, desired, ..
@@ -292,9 +307,8 @@ impl Remedies<'_> {
             Some(DeploymentStep::Stopped(StopReason::DataRollbackFailed(_))) => {
                 let purpose =
                     "give up the rollback, and run your file on data that may be partly old";
-                let again = rollback_with_data(self.view.state, self.service)
-                    .map(|command| remedy("try the rollback again", command));
-                again.or_else(|| Some(remedy(purpose, "skep stack deploy".to_owned())))
+                self.rollback_with_data("try the rollback again")
+                    .or_else(|| Some(remedy(purpose, "skep stack deploy".to_owned())))
             }
             Some(_) | None => {
                 let stack = stack.to_string();
@@ -304,10 +318,7 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
-        let with_data = rollback_with_data(self.view.state, self.service)
-            .map(|command| remedy("bring back the version and its data", command));
-
-        with_data
+        self.rollback_with_data("bring back the version and its data")
             .into_iter()
             .chain(self.rollback())
             .chain([self.restart("try again")])
