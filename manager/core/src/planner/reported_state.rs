@@ -232,12 +232,14 @@ impl ReportedState {
         volume: &VolumeName,
     ) -> Option<PathState> {
         if volume.kind() != VolumeKind::Named {
-            return match self.paths.get(&node)?.get(volume.source())? {
-                PathState::Empty if self.has_lost_marker(state, node, volume) => {
-                    Some(PathState::Missing)
-                }
-                found => Some(*found),
-            };
+            let found = *self.paths.get(&node)?.get(volume.source())?;
+            let is_replaced =
+                found == PathState::Empty && self.has_lost_marker(state, node, volume);
+            return Some(if is_replaced {
+                PathState::Missing
+            } else {
+                found
+            });
         }
 
         let Some(found) = self.volumes_of(node)?.get(volume.as_str()) else {
