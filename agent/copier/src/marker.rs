@@ -130,6 +130,10 @@ pub(crate) fn read(path: &Path, source: &Source<'_>) -> Result<Option<Marker>, S
     }
 }
 
+pub(crate) fn is_read_only(path: &Path) -> bool {
+    open(path, OFlags::RDWR).is_err_and(|it| it.kind() == ErrorKind::ReadOnlyFilesystem)
+}
+
 /// Changes the marker, and returns its lineage once that is on the disk.
 pub(crate) fn update(
     path: &Path,

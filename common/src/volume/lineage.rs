@@ -19,8 +19,8 @@ pub struct Lineage {
     pub forgotten: u32,
     /// The oldest comes first.
     pub branches: Vec<Branch>,
-    /// The last branch isn't in any marker. It stands for writes that no standby has received.
-    pub ends_uncounted: bool,
+    /// Set if the last branch isn't in any marker: the run of the agent that saw its writes.
+    pub uncounted_in: Option<u64>,
 }
 
 /// The epoch, the number of branches, and the count on the last one.
@@ -99,7 +99,7 @@ impl Lineage {
     #[must_use]
     pub fn counted(&self) -> Lineage {
         let mut counted = self.clone();
-        if std::mem::take(&mut counted.ends_uncounted) {
+        if counted.uncounted_in.take().is_some() {
             counted.branches.pop();
         }
         counted
@@ -107,13 +107,30 @@ impl Lineage {
 
     /// Returns the state after writes that no marker has recorded.
     #[must_use]
-    pub fn with_uncounted_writes(mut self, branch: u32) -> Lineage {
+    pub fn with_uncounted_writes(mut self, run: u64, branch: u32) -> Lineage {
         self.branches.push(Branch {
             id: branch,
             count: 1,
         });
-        self.ends_uncounted = true;
+        self.uncounted_in = Some(run);
         self
+    }
+
+    /// Returns the state that a primary's marker must have reached, before a sync may replace a
+    /// standby's snapshot that is in this state.
+    ///
+    /// No marker can vouch for uncounted writes. The primary has them only as long as it is the
+    /// same run of the agent or the same read-only disk. After that, it may be an old disk image.
+    #[must_use]
+    pub fn required_of_primary(&self, run: u64, is_read_only: bool) -> Lineage {
+        let counted = self.counted();
+        let has_never_had_marker = counted.branches.is_empty();
+
+        if self.uncounted_in == Some(run) || is_read_only || has_never_had_marker {
+            counted
+        } else {
+            self.clone()
+        }
     }
 
     /// A snapshot may have one branch more than the marker that it came from.
@@ -127,7 +144,7 @@ impl Lineage {
 
     fn begin_branch(&mut self, author: Author) {
         self.epoch = self.epoch.max(author.epoch);
-        self.ends_uncounted = false;
+        self.uncounted_in = None;
         self.branches.push(Branch {
             id: author.branch,
             count: 0,
@@ -184,7 +201,7 @@ impl Marker {
     pub fn state_of(&self, files: Fingerprint, branch: u32) -> Lineage {
         let mut lineage = self.lineage.clone();
         if self.fingerprint != Some(files) {
-            return lineage.with_uncounted_writes(branch);
+            return lineage.with_uncounted_writes(self.run, branch);
         }
 
         // Data that was installed and never changed is still the snapshot that it came from.

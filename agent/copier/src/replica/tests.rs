@@ -358,7 +358,7 @@ fn lineage() -> Lineage {
         epoch: 1,
         forgotten: 2,
         branches: vec![Branch { id: 3, count: 4 }],
-        ends_uncounted: false,
+        uncounted_in: None,
     }
 }
 

@@ -29,7 +29,7 @@ impl Markers {
     ) -> Result<(), SendError> {
         for (position, root) in replica.roots.iter().enumerate() {
             if !root.is_empty() {
-                let lineage = replica.lineages.get(position).map(Lineage::counted);
+                let lineage = replica.lineages.get(position).cloned();
                 self.check_volume(root, &lineage.unwrap_or_default(), sources)?;
             }
         }
@@ -54,7 +54,7 @@ impl Markers {
                     .ok()
                     .flatten()
                     .unwrap_or_default();
-                last.lineage.with_uncounted_writes(author.branch)
+                last.lineage.with_uncounted_writes(self.run, author.branch)
             }));
         }
         lineages
@@ -91,10 +91,13 @@ impl Markers {
             return Err(SendError::Replaced(name));
         };
 
-        let marker = match self.files.get(source.index as usize) {
+        let file = self.files.get(source.index as usize);
+        let marker = match file {
             Some(file) => marker::read(file, source)?,
             None => None,
         };
+        let is_read_only = file.is_some_and(|it| marker::is_read_only(it));
+        let lineage = lineage.required_of_primary(self.run, is_read_only);
         let is_same_folder = source.origin() == root.origin;
 
         // After a move, the marker vouches for another folder.

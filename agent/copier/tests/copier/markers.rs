@@ -127,18 +127,44 @@ fn a_source_that_never_had_a_marker_is_still_copied() {
 #[test]
 #[ignore = "needs root for mounts: run deploy/test"]
 fn a_source_whose_marker_has_become_read_only_is_still_copied() {
-    let group = Group::with_markers();
+    let mut group = Group::with_markers();
     let disk = Mount::in_memory("tmpfs", &group.outside("markers"));
     copy(&group, "first");
     let counted = lineage_of(&group, "a");
 
-    let mut remount = std::process::Command::new("mount");
-    remount.args(["-o", "remount,ro"]).arg(&disk.path);
-    assert!(remount.status().unwrap().success());
-
+    remount(&disk, "ro");
     copy(&group, "second");
+    group.options.markers.run += 1;
     copy(&group, "third");
     assert_eq!(lineage_of(&group, "a"), counted);
+
+    remount(&disk, "rw");
+    copy(&group, "fourth");
+}
+
+#[test]
+#[ignore = "needs root for mounts: run deploy/test"]
+fn an_old_image_does_not_overwrite_what_came_from_a_read_only_disk() {
+    let mut group = Group::with_markers();
+    let disk = Mount::in_memory("tmpfs", &group.outside("markers"));
+    copy(&group, "in the image");
+
+    remount(&disk, "ro");
+    copy(&group, "newer");
+    let newest = group.snapshot();
+
+    remount(&disk, "rw");
+    group.write("a/file", "in the image");
+    group.options.markers.run += 1;
+
+    assert_matches!(group.refusal(), SendError::WentBack(_));
+    group.stored().assert_equals(&newest);
+}
+
+fn remount(disk: &Mount, access: &str) {
+    let mut mount = std::process::Command::new("mount");
+    mount.arg(format!("-oremount,{access}")).arg(&disk.path);
+    assert!(mount.status().unwrap().success());
 }
 
 #[test]
@@ -152,7 +178,7 @@ fn the_largest_marker_fits_its_sector() {
         epoch: u64::MAX,
         forgotten: u32::MAX,
         branches: vec![branch; 100],
-        ends_uncounted: false,
+        uncounted_in: None,
     };
 
     let volume = group.marked("a");

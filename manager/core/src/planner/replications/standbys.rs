@@ -5,7 +5,7 @@ use crate::planner::draft::Draft;
 use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::VolumeGroup;
 use common::Timestamp;
-use common::volume::replication::{ReplicationFailure, ReplicationReport};
+use common::volume::replication::{FailureKind, ReplicationFailure, ReplicationReport};
 use common::volume::standby::StandbyPolicy;
 use std::time::Duration;
 
@@ -139,12 +139,21 @@ fn is_usable(draft: &Draft<'_>, group: &VolumeGroup, standby: &Standby) -> bool 
     is_allowed && !failure(draft, standby).is_some_and(ReplicationFailure::is_target_unsuitable)
 }
 
-/// Whether the node has begun to install the standby, in a time that a recovered state lacks.
+/// Whether the standby can never sync again, for a reason that doesn't prove a loss of data.
 fn is_used_up(draft: &Draft<'_>, standby: &Standby) -> bool {
-    draft
-        .reported
-        .content_of(standby.id)
-        .is_some_and(|it| it.is_plain)
+    let Some(content) = draft.reported.content_of(standby.id) else {
+        return false;
+    };
+
+    // Its node has begun to install it, in a time that a recovered state lacks.
+    if content.is_plain {
+        return true;
+    }
+
+    // It has writes from a read-only disk, which the primary can no longer show that it has.
+    let is_refused = failure(draft, standby).is_some_and(|it| it.kind == FailureKind::Diverged);
+    let mut lineages = content.lineages.values();
+    is_refused && lineages.any(|it| it.uncounted_in.is_some())
 }
 
 /// Returns `None` if the standby's node is up.

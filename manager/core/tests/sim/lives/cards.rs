@@ -378,14 +378,18 @@ impl Life {
     }
 
     fn check_descent(&self, order: &ReplicationOrder, standby: &Stored) -> Result<(), Failure> {
+        let source = &self.cards[&order.source];
+        let run = self.world.machine(order.source).agent.life();
+        let is_read_only = source.fault == Some(DiskFault::ReadOnly);
+
         for (name, lineage) in &standby.content.lineages {
-            let data = self.cards[&order.source].places.get(name);
+            let data = source.places.get(name);
             let live = data.and_then(|it| it.marker.as_ref()).map(|it| &it.lineage);
-            let counted = lineage.counted();
+            let required = lineage.required_of_primary(run, is_read_only);
 
             let has_something_to_lose =
-                !standby.rows[name].is_empty() && !counted.branches.is_empty();
-            if has_something_to_lose && !live.is_some_and(|it| counted.is_ancestor_of(it)) {
+                !standby.rows[name].is_empty() && !required.branches.is_empty();
+            if has_something_to_lose && !live.is_some_and(|it| required.is_ancestor_of(it)) {
                 return fail(FailureKind::Diverged);
             }
         }
@@ -421,7 +425,7 @@ impl Life {
             let mut marker = data.marker.clone().unwrap_or_default();
 
             let lineage = if source.fault == Some(DiskFault::ReadOnly) {
-                marker.lineage.with_uncounted_writes(author.branch)
+                marker.lineage.with_uncounted_writes(author.run, author.branch)
             } else {
                 marker.count_snapshot(author, is_at_rest.then(|| data.fingerprint()));
                 data.marker.insert(marker).lineage.clone()
