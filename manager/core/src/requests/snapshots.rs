@@ -327,7 +327,6 @@ fn plan_in_place(
     let volumes = saved_in(&snapshot.volumes, &group.volumes);
     if snapshot.target != group.primary {
         check_target(draft, &group, snapshot.target)?;
-        check_group_stays_together(state, &group, &volumes, snapshot.target)?;
     }
 
     let mut risks = vec![format!(
@@ -361,31 +360,6 @@ fn newer_data_elsewhere(
     })
 }
 
-/// No node could run a task whose volumes have different primaries.
-fn check_group_stays_together(
-    state: &State,
-    group: &VolumeGroup,
-    restored: &BTreeSet<VolumeName>,
-    target: NodeId,
-) -> Answer<()> {
-    let Some(missing) = group.volumes.difference(restored).next() else {
-        return Ok(());
-    };
-
-    let node = node_name(state, target);
-    let remedy = if state.is_up(group.primary) {
-        format!("skep volume mv {missing} {node}")
-    } else if group.standbys(state).next().is_some() {
-        format!("skep volume failover {missing}")
-    } else {
-        format!("skep volume rm --forget {missing}")
-    };
-    conflict(format!(
-        "the snapshot lacks {}, so its service could not start on {node}: first run `{remedy}`",
-        missing.describe()
-    ))
-}
-
 /// Describes the volumes that a restore changes along the way, or leaves out.
 fn side_effects(
     state: &State,
@@ -395,10 +369,15 @@ fn side_effects(
 ) -> Vec<String> {
     let mut risks = Vec::new();
     for missing in group.volumes.difference(restored) {
-        risks.push(format!(
+        let mut risk = format!(
             "the snapshot lacks {}, which stays as it is",
             missing.describe()
-        ));
+        );
+        if target != group.primary {
+            let node = node_name(state, target);
+            risk += &format!(". Its service can't start until that is on {node} too");
+        }
+        risks.push(risk);
     }
 
     for other in state

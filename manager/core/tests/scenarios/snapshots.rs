@@ -281,24 +281,19 @@ fn a_full_disk_deletes_nothing_and_names_what_could_be_removed() {
 }
 
 #[test]
-fn a_restore_does_not_split_a_group() {
+fn a_restore_says_if_it_splits_a_group() {
     let grown = "update db volume=data,logs\nsettle\nvolumes a data logs\nwrite data\nwork";
     let restore = |commands| {
         let commands = format!("{FIRST_DAY}\n{grown}\n{commands}\nrestore-snapshot data 1");
         output_after("", &commands)
     };
 
-    assert_eq!(
-        restore("plan"),
-        "refuses: the snapshot lacks volume logs, so its service could not start on b: first run \
-         `skep volume mv logs b`"
-    );
+    let split = restore("plan");
+    assert!(split.contains("until that is on b too"), "{split}");
 
-    let confirmed = restore("mv logs b\nwork");
-    assert!(
-        confirmed.contains("lacks volume logs, which stays"),
-        "{confirmed}"
-    );
+    let whole = restore("mv logs b\nwork");
+    assert!(whole.contains("lacks volume logs, which stays"), "{whole}");
+    assert!(!whole.contains("can't start"), "{whole}");
 }
 
 #[test]
