@@ -217,7 +217,9 @@ pub(super) fn continue_move(draft: &mut Draft<'_>, service: &Service) -> Option<
 
     let deadline = new.created.at + PROGRESS_DEADLINE_DEFAULT;
     let failure = failure_of(draft, &new, deadline);
-    if failure.is_some() || service.stop.is_stopped || !is_movable(draft, service) {
+    let has_lost_node = !new.is_live() || !draft.may_run(&new);
+    let is_cancelled = has_lost_node || service.stop.is_stopped || !is_movable(draft, service);
+    if failure.is_some() || is_cancelled {
         // As history of the slot, it would count as the slot's last task.
         draft.raise_desired(new.id, DesiredState::Remove);
         return end_move(draft, service, failure);
@@ -247,7 +249,6 @@ fn failure_of(draft: &Draft<'_>, new: &Task, deadline: Timestamp) -> Option<Stri
     let cause = match &new.status.failure {
         Some(failure) => failure.to_string(),
         None if new.status.state.is_terminal() => "it has ended".to_owned(),
-        None if !new.is_live() || !draft.may_run(new) => "the node is down or drained".to_owned(),
         None if new.ran.is_none() && deadline <= draft.now.at => "it does not start".to_owned(),
         None => return None,
     };
