@@ -425,7 +425,9 @@ impl Life {
             let mut marker = data.marker.clone().unwrap_or_default();
 
             let lineage = if source.fault == Some(DiskFault::ReadOnly) {
-                marker.lineage.with_uncounted_writes(author.run, author.branch)
+                marker
+                    .lineage
+                    .with_uncounted_writes(author.run, author.branch)
             } else {
                 marker.count_snapshot(author, is_at_rest.then(|| data.fingerprint()));
                 data.marker.insert(marker).lineage.clone()

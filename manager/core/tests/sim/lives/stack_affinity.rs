@@ -6,6 +6,7 @@ use common::NodeId;
 use common::node::Availability;
 use common::task::TaskState;
 use manager_core::state::{State, primaries};
+use std::collections::BTreeSet;
 
 /// A node that has failed often gets no tasks for five minutes.
 const RETURN_SECONDS_MAX: u64 = 400;
@@ -31,10 +32,14 @@ impl Life {
         };
 
         // A renamed database may still exist under its old name, whose data counts too.
-        state
+        let volumes = state
             .active_services()
-            .flat_map(|it| primaries::volumes_of_service(state, it))
-            .all(|it| state.primary(&it.name) != Some(node))
+            .flat_map(|it| primaries::volumes_of_service(state, it));
+        let mut nodes = BTreeSet::from_iter(volumes.filter_map(|it| state.primary(&it.name)));
+
+        // No task can follow data to a node that was removed.
+        nodes.retain(|it| state.node(*it).is_some());
+        !nodes.is_empty() && !nodes.contains(&node)
     }
 }
 
