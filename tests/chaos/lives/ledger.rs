@@ -224,7 +224,7 @@ impl Life<'_> {
             let boards = holders.filter_map(|it| board_named(text(it, "Node")));
             let on_boards = boards.map(|it| self.rows_on(it, volume));
 
-            let counts = |it: &&Value| copies == Copies::All || it["Status"] != "ancestor";
+            let counts = |it: &&Value| copies == Copies::All || is_lasting(it);
             let snapshots = list(inspected, "Snapshots").filter(counts);
             let in_snapshots = snapshots.map(|it| self.rows_in_snapshot(it, volume));
 
@@ -255,6 +255,15 @@ impl Life<'_> {
             .flatten()
             .map(|it| self.database.rows_in(&it.path(), volume));
         rows.map(Rows::from_iter).reduce(|all, it| &all | &it)
+    }
+}
+
+/// A standby that has yet to report its status still follows its primary.
+fn is_lasting(snapshot: &Value) -> bool {
+    if snapshot["Kind"] == "standby" {
+        snapshot["Status"] == "diverged"
+    } else {
+        snapshot["Status"] != "ancestor"
     }
 }
 
