@@ -189,11 +189,10 @@ impl Life<'_> {
                 return;
             }
 
-            let played = if self.database_services().is_empty() {
-                self.take(Step::Deploy(Edit::Nothing), &[])
-            } else {
-                self.follow_remedy()
-            };
+            let mut played = self.follow_remedy();
+            if self.database_services().is_empty() {
+                played = self.take(Step::Deploy(Edit::Nothing), &[]);
+            }
             if let Err(reason) = played {
                 eprintln!("# the database does not run: {reason}");
             }

@@ -152,7 +152,12 @@ impl<'a> Life<'a> {
     /// Types one of the commands that `skep why` prints.
     pub(super) fn follow_remedy(&mut self) -> Played {
         let services = self.database_services();
-        let diagnoses = Vec::from_iter(services.iter().flat_map(|it| self.query(&["why", it])));
+        let diagnoses = if services.is_empty() {
+            // The first deployment may be waiting for its migration.
+            self.query(&["why"])
+        } else {
+            Vec::from_iter(services.iter().flat_map(|it| self.query(&["why", it])))
+        };
         let commands: Vec<&str> = diagnoses
             .iter()
             .flat_map(|it| list(it, "Findings"))
