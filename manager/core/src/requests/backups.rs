@@ -240,9 +240,8 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
             let node = node_name(state, standby.node);
             summary.push(format!(
                 "{name} is not restored yet, because its standby on {node} may be newer than the \
-                 backup. If {primary} lacks the data, its tasks wait until you choose: `skep \
-                 volume failover {name}` if {node} still has its disk, or else `skep snapshot \
-                 restore --node NODE {name}`."
+                 backup. If {primary} lacks the data, its tasks wait, and `skep why` shows which \
+                 copy to continue with."
             ));
             continue;
         }

@@ -83,6 +83,11 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
         );
     }
     summary.push("Services that were created since are removed.".to_owned());
+    summary.push(
+        "Start all surviving nodes before you deploy or restore anything: one that is off may have \
+         newer data."
+            .to_owned(),
+    );
     summary.push("Repeat any later `node rm` or rotation of keys.".to_owned());
     summary.push(match state.unlock_key() {
         Some(_) => "Autolock is on. Afterwards, save the key from `skep autolock`.".to_owned(),
