@@ -11,6 +11,7 @@ use crate::state::primaries::{self, FIRST_SLOT, TaskVolume, Tie};
 use crate::state::volume_groups::main_volume;
 use crate::state::{State, lookup};
 use common::config::ConfigKind;
+use common::formats::text::quoted;
 use common::image::ImageRef;
 use common::node::{Availability, Node};
 use common::service::update::UpdateState;
@@ -128,6 +129,7 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_mounts(service));
+        risks.extend(comparison.of_unused_snapshots(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
@@ -482,6 +484,34 @@ impl Comparison<'_> {
             }));
         }
         risks
+    }
+
+    /// Finds the volumes that the service gets, and of which only snapshots are left. That happens
+    /// when a recovered state is older than the service.
+    fn of_unused_snapshots(&self, service: &Service) -> Vec<Risk> {
+        let before = self.before;
+        let old = before.service(service.id);
+        let had =
+            old.map_or_default(|it| primaries::volumes(before, it, &it.spec.task, FIRST_SLOT));
+
+        let mut volumes = primaries::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
+        volumes.retain(|new| had.iter().all(|it| it.name != new.name));
+        volumes.retain(|it| it.is_written_data() && self.nodes_before(&it.name).is_none());
+
+        let risk = |volume: &TaskVolume<'_>| {
+            let snapshot = before.newest_snapshot(&volume.name)?;
+            let node = lookup::node_name(before, snapshot.node);
+            Some(Risk::OtherData {
+                service: service.spec.name.to_string(),
+                instead: format!("{}, which may be empty", volume.name.describe()),
+                data: format!(
+                    "its snapshot on {node}. To use that, first run `skep snapshot restore {} {}`",
+                    quoted(&volume.name),
+                    snapshot.id
+                ),
+            })
+        };
+        volumes.iter().filter_map(risk).collect()
     }
 
     /// Returns the data that a user expects at each path in the container. `volumes` are those of

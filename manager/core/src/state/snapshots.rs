@@ -115,6 +115,17 @@ impl State {
             .filter(|it| it.is_listed() && it.volumes.contains(volume))
     }
 
+    /// Returns the newest snapshot of the volume that no user has left behind.
+    pub(crate) fn newest_snapshot(&self, volume: &VolumeName) -> Option<&Snapshot> {
+        let epoch = self.volume(volume)?.epoch;
+        let (snapshot, _) = self
+            .snapshots()
+            .filter_map(|it| Some((it, it.content()?.lineages.get(volume)?)))
+            .filter(|(_, it)| it.epoch >= epoch && !it.branches.is_empty())
+            .max_by_key(|(_, it)| it.rank())?;
+        Some(snapshot)
+    }
+
     pub(crate) fn snapshots_requested_from(
         &self,
         standby: SnapshotId,

@@ -240,10 +240,11 @@ fn of_failed_primary(
         without_standby(view, group, name, summary)
     } else {
         let fault = view.with_draft(|draft| failover::standby_faults(draft, group).pop());
+        let restore = snapshots::use_newest(view, name).or_else(|| use_snapshot(view, name));
         Problem {
             caused_by,
             reason: fault,
-            remedies: Vec::from_iter(use_snapshot(view, name)),
+            remedies: Vec::from_iter(restore),
             ..group_problem(ProblemKind::Standby, group, summary)
         }
     })

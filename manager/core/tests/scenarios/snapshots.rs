@@ -352,3 +352,28 @@ fn a_state_from_before_a_move_lists_the_data_of_both_nodes() {
         "a: former primary 1, Unknown\nb: former primary 2, Unknown"
     );
 }
+
+#[test]
+fn a_service_asks_before_it_starts_beside_the_snapshot_of_a_lost_volume() {
+    let deploy = "service blog replicas=1 volume=posts";
+    let lost = format!(
+        "save-state\ndown b\n{deploy}\nsettle\nvolumes a data posts\nup b\nadvance 10m
+         standby posts manual\nwork\nrecover\ndown a\nvolumes a data\nwork"
+    );
+
+    let question = output_after("", &format!("{lost}\nasks {deploy}"));
+    assert!(
+        question.contains("not with the data in its snapshot on b"),
+        "{question}"
+    );
+}
+
+#[test]
+fn snapshots_are_offered_while_the_standby_is_down() {
+    let lost = "down b\ndown a\nplan\nremove-node a\nplan\nhealth";
+    let health = output_after("", &format!("{FIRST_DAY}\n{lost}"));
+    assert!(
+        health.contains(r#"--pretty b", "skep snapshot ls data""#),
+        "{health}"
+    );
+}

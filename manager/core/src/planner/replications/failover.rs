@@ -101,14 +101,8 @@ pub(crate) fn candidates<'a>(draft: &Draft<'a>, group: &VolumeGroup) -> Vec<Cand
 /// has left behind. A move leaves one, and so does the recovery of an old state.
 pub(crate) fn newer_snapshot<'a>(draft: &Draft<'a>, volume: &VolumeName) -> Option<&'a Snapshot> {
     let state = draft.state;
-    let epoch = state.volume(volume)?.epoch;
-
-    let lineage_of = |it: &'a Snapshot| it.content()?.lineages.get(volume);
-    let (snapshot, lineage) = state
-        .snapshots()
-        .filter_map(|it| Some((it, lineage_of(it)?)))
-        .filter(|(_, it)| it.epoch >= epoch && !it.branches.is_empty())
-        .max_by_key(|(_, it)| it.rank())?;
+    let snapshot = state.newest_snapshot(volume)?;
+    let lineage = snapshot.content()?.lineages.get(volume)?;
 
     let is_older = |standby: &Standby| {
         draft

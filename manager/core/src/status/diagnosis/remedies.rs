@@ -63,16 +63,17 @@ pub(in crate::status) fn replace_data(view: ClusterView<'_>, volume: &VolumeName
 /// the node of the standby is down, it may never return.
 fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
     let mut remedies = Vec::from_iter(snapshots::use_newest(view, volume));
-    let backup = use_backup(view, volume).or_else(|| use_former_repository(view, volume));
 
     if let Some(remedy) = use_standby(view, volume) {
         let is_down = matches!(remedy.action, Some(RemedyAction::ShowNode { .. }));
         remedies.push(remedy);
-        remedies.extend(backup.filter(|_| is_down));
-    } else {
-        remedies.extend(use_snapshot(view, volume));
-        remedies.extend(backup);
+        if !is_down {
+            return remedies;
+        }
     }
+
+    remedies.extend(use_snapshot(view, volume));
+    remedies.extend(use_backup(view, volume).or_else(|| use_former_repository(view, volume)));
     remedies
 }
 
