@@ -29,8 +29,10 @@ pub(super) struct Ledger {
     row_count: usize,
     /// The rows that a database has confirmed, and that must still exist.
     confirmed: Rows,
-    /// The databases that skep has started, except for those that the owner has given up.
+    /// The databases that skep has started.
     writers: BTreeSet<String>,
+    /// Those whose volume the owner has given up.
+    given_up: BTreeSet<String>,
     /// The owner has agreed to a question about a second writer.
     pub(super) may_share: bool,
     pub(super) history: History,
@@ -94,7 +96,9 @@ impl Ledger {
             ["row", writer, number] => {
                 if self.writers.contains(writer) {
                     self.row_count += 1;
-                    self.confirmed.insert(format!("{writer}-{number}"));
+                    if !self.given_up.contains(writer) {
+                        self.confirmed.insert(format!("{writer}-{number}"));
+                    }
                 }
                 return Some(Report::Row(writer.to_owned()));
             }
@@ -134,7 +138,7 @@ impl Ledger {
     /// The owner has given a volume up, to which a task that is cut off may still write.
     pub(super) fn give_up_writers(&mut self) {
         self.read_journal();
-        self.writers.clear();
+        self.given_up.clone_from(&self.writers);
     }
 }
 
