@@ -150,7 +150,7 @@ impl<'a> Life<'a> {
             self.repair_disk(board);
             self.lab.host(board).on_card("sync -f .").ok();
             self.power_off(board);
-            self.copy_card(board, CARD_FILE, IMAGE_FILE);
+            self.save_image(board);
             self.power_on(board);
         }
         self.wait_for_view();
@@ -163,7 +163,7 @@ impl<'a> Life<'a> {
         self.destroy_card(board)?;
 
         eprintln!("# rasp{board} starts from the old image");
-        self.copy_card(board, IMAGE_FILE, CARD_FILE);
+        self.lab.host(board).insert_card_image(&image);
         self.note_replaced_files(board);
         SOURCES
             .iter()
@@ -434,8 +434,9 @@ impl<'a> Life<'a> {
         Ok(host)
     }
 
-    fn copy_card(&self, board: usize, from: &str, to: &str) {
-        let [from, to] = [from, to].map(|it| self.folder(board).join(it).display().to_string());
+    fn save_image(&self, board: usize) {
+        let path = |it| self.folder(board).join(it).display().to_string();
+        let [from, to] = [CARD_FILE, IMAGE_FILE].map(path);
         run(&["cp", "--sparse=always", &from, &to]).ok();
     }
 

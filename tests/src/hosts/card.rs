@@ -4,11 +4,14 @@
 use super::command::{Output, run};
 use super::names::HostNames;
 use super::{Host, poll};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// In the folder of a host, this file has the file system.
 pub const CARD_FILE: &str = "card.img";
+/// Unless the host's folder has this file, the next boot removes what the host inherits from this
+/// machine, including `/var/lib/skep`.
+const BOOTED_FILE: &str = "booted";
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 
 /// `EXT4_IOC_SHUTDOWN` with `NOLOGFLUSH` stops all writes at once, also those of the journal.
@@ -20,7 +23,7 @@ impl Host {
     pub fn insert_new_card(&self, mebibytes: u32) {
         wait_until_released(&self.names);
 
-        let booted = self.names.folder.join("booted").display().to_string();
+        let booted = self.names.folder.join(BOOTED_FILE).display().to_string();
         run(&[
             "rm",
             "-f",
@@ -29,6 +32,15 @@ impl Host {
         ])
         .ok();
         create(&self.names, mebibytes);
+    }
+
+    /// Replaces the card of a host that is off with an image of a card that has booted.
+    pub fn insert_card_image(&self, image: &Path) {
+        wait_until_released(&self.names);
+
+        let [from, to] = [image, &file(&self.names)].map(|it| it.display().to_string());
+        run(&["cp", "--sparse=always", &from, &to]).ok();
+        std::fs::write(self.names.folder.join(BOOTED_FILE), "").expect("the folder is writable");
     }
 
     /// Runs a script at the top of the host's card, even while the host is off.
