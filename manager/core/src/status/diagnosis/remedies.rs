@@ -195,6 +195,15 @@ fn other_primary(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Optio
     state.check_not_moving(volume).ok()?;
 
     let group = volume_groups::group_of(state, volume);
+
+    // The user must first decide which data is to be moved.
+    if let Some(problem) = group
+        .as_ref()
+        .and_then(|it| data::of_diverged_standby(view, it))
+    {
+        return problem.remedies.into_iter().next();
+    }
+
     if group.is_some_and(|it| data::can_move(view, &it, node.id)) {
         let action = RemedyAction::MoveVolume {
             volume: volume.to_string(),
