@@ -486,7 +486,8 @@ impl Target {
             return Ok(());
         };
         self.check_mounted(order).await?;
-        if self.storage.describe().await?.is_some_and(|it| it.is_plain) {
+        let has_data = self.storage.describe().await?.is_some_and(|it| it.is_plain);
+        if has_data || !order.may_fetch() {
             return Ok(());
         }
 

@@ -172,6 +172,12 @@ impl ReplicationOrder {
         let restore = self.restore.as_ref();
         restore.is_some_and(|it| it.keeps_existing)
     }
+
+    /// Whether the target may get the data of a restore now. If it has lost that data by the time
+    /// it must install it, its disk has gone back in time, and so may the source of the restore.
+    pub fn may_fetch(&self) -> bool {
+        self.work == ReplicationWork::Fetch || self.keeps_existing()
+    }
 }
 
 impl ReplicatedVolume {

@@ -442,7 +442,7 @@ impl Life {
         let Some(restore) = order
             .restore
             .as_ref()
-            .filter(|_| card.content(order.id).is_none())
+            .filter(|_| card.content(order.id).is_none() && order.may_fetch())
         else {
             return Ok(());
         };

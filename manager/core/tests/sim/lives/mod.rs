@@ -53,7 +53,9 @@ struct Life {
 /// Long runs have found bugs with these seeds.
 #[test]
 fn the_lives_that_have_found_bugs_pass() {
-    for seed in [519, 1326, 1824, 1985, 2504, 2757, 2912, 3145, 9280, 27041] {
+    for seed in [
+        519, 1326, 1824, 1985, 2504, 2757, 2912, 3145, 4952, 9280, 12330, 27041,
+    ] {
         let life = Life::play(seed, &steps_of(seed));
 
         if let Some(violation) = life.world.violations.first() {
