@@ -188,8 +188,8 @@ fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
         witness.name
     );
     let advice = "its own tasks may run with old data. Start the other managers, or use a newer \
-                  card or backup. Or else give up those changes, and then run `skep volume update \
-                  --primary` for each volume that has moved since";
+                  card or backup. Or else give up those changes, and then see `skep status` for \
+                  volumes that have newer data";
     let command = "skep recover";
     Some(
         Problem::new(ProblemKind::OldState, Subject::Cluster, summary, command)

@@ -49,7 +49,15 @@ pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<
     let newer = state
         .snapshots()
         .filter(|it| is_newer_than_live_data(view, group, it));
-    let newest = newer.max_by_key(|it| it.content().map(SnapshotContent::rank))?;
+    let newer = Vec::from_iter(newer);
+
+    let is_settled = |it: &&Snapshot| view.now.at.since(it.since) >= REPORTED_WITHIN;
+    if !newer.iter().any(is_settled) {
+        return None;
+    }
+    let newest = newer
+        .iter()
+        .max_by_key(|it| it.content().map(SnapshotContent::rank))?;
 
     let name = newest.volumes.intersection(&group.volumes).next()?;
     let summary = format!(
@@ -116,11 +124,9 @@ fn is_newer_than_live_data(
         !is_left_behind && lineage.counted().relation_to(live) == Relation::Diverged
     };
 
-    let is_settled = view.now.at.since(snapshot.since) >= REPORTED_WITHIN;
-    is_settled
-        && snapshot
-            .content()
-            .is_some_and(|it| it.lineages.iter().any(is_newer))
+    snapshot
+        .content()
+        .is_some_and(|it| it.lineages.iter().any(is_newer))
 }
 
 fn of_snapshot(draft: &Draft<'_>, snapshot: &Snapshot) -> SnapshotView {
