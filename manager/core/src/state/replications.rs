@@ -90,11 +90,24 @@ fn of_operation(state: &State, operation: &VolumeOperation, node: NodeId) -> Rep
 }
 
 fn of_standby(state: &State, standby: &Standby, node: NodeId) -> ReplicationOrder {
+    // Where a sync can't tell that nothing has changed, as on FAT, it counts a new snapshot. After
+    // the last sync of a move, that would not be an ancestor of the data on the new primary.
+    let mut operations = standby
+        .volumes
+        .iter()
+        .filter_map(|it| state.operation_on(it));
+    let is_handing_over = operations.any(|it| it.restore().is_none() && it.step != Step::Preparing);
+    let work = if is_handing_over {
+        ReplicationWork::Pause
+    } else {
+        ReplicationWork::Sync
+    };
+
     let requested = state.snapshots_requested_from(standby.id);
     ReplicationOrder {
         id: standby.id,
         version: standby.version,
-        work: ReplicationWork::Sync,
+        work,
         source: standby.primary,
         every: standby.policy.every,
         max_pause: standby.policy.max_pause,

@@ -377,3 +377,12 @@ fn snapshots_are_offered_while_the_standby_is_down() {
         "{health}"
     );
 }
+
+#[test]
+fn a_standby_does_not_get_ahead_of_a_move_to_a_third_node() {
+    let last_sync = "node c\nmv data c\nc synced\nplan\ndb.1 shutdown\nplan\nc synced\nplan";
+    // This stands for a file system on which each sync counts a snapshot.
+    let one_more = "write data\nb synced";
+
+    assert_eq!(alarm_after(&[FIRST_DAY, last_sync, one_more, "work"]), "");
+}

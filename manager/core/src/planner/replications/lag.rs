@@ -10,7 +10,7 @@ use crate::state::standbys::{Standby, StandbyChange};
 use crate::state::volume_groups::{self, VolumeGroup};
 use common::Timestamp;
 use common::task::TaskState;
-use common::volume::replication::FailureKind;
+use common::volume::replication::{FailureKind, ReplicationWork};
 use std::time::Duration;
 
 /// A primary that has connected to a new leader causes no plan of this stage by itself.
@@ -26,6 +26,10 @@ pub(super) fn record(draft: &mut Draft<'_>, group: &VolumeGroup) -> Option<Times
         let time_left = policy.loss_limit().saturating_sub(lag(draft, standby));
         let synced = draft.reported.synced(standby.id);
 
+        // A paused standby has no failure to report.
+        if standbys::report(draft, standby).is_some_and(|it| it.work == ReplicationWork::Pause) {
+            continue;
+        }
         let failure = standbys::failure(draft, standby).map(|it| it.kind);
 
         let is_behind = if failure == Some(FailureKind::Diverged) {
