@@ -386,3 +386,23 @@ fn a_standby_does_not_get_ahead_of_a_move_to_a_third_node() {
 
     assert_eq!(alarm_after(&[FIRST_DAY, last_sync, one_more, "work"]), "");
 }
+
+#[test]
+fn an_alarm_about_old_data_names_the_newest_snapshot() {
+    let elsewhere = "node c\nc has-newer data\nplan\nc synced\nplan\nc synced\nplan";
+
+    let old = [FIRST_DAY, "a saves-image", NEXT_DAY, elsewhere].join("\n");
+    let health = output_after("", &format!("{old}\na old-image\nwork\nadvance 1m\nhealth"));
+    assert!(
+        health.contains(r#"["skep snapshot restore data "#),
+        "{health}"
+    );
+
+    // The snapshot on `b` is newer than the one on `c`, but has only just been reported.
+    let recovered = format!("save-state\n{MOVED}\nwrite data\nrecover\ndown b\nwork\n{elsewhere}");
+    assert!(alarm_after(&[&recovered]).contains("on c has"));
+
+    let back = "advance 1m\nup b\nb synced\nplan\nb synced\nplan\nb synced\nplan";
+    let alarm = output_after("", &format!("{recovered}\n{back}\nold-data"));
+    assert!(alarm.contains("on b has"), "{alarm}");
+}
