@@ -361,7 +361,14 @@ impl Target {
             Some(link) => link,
             None => {
                 let replica = self.open_replica(order).await?;
-                let opened = Link::open(&self.scope, &self.context, order, replica).await?;
+
+                // The replica stays locked until a dead primary has timed out, and a failover or a
+                // restore may need it before then.
+                let opening = Link::open(&self.scope, &self.context, order, replica);
+                let opened = tokio::select! {
+                    opened = Box::pin(opening) => opened?,
+                    _ = self.orders.changed() => return Err(TargetError::Interrupted),
+                };
                 self.link.insert(opened)
             }
         };
