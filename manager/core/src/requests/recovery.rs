@@ -84,8 +84,8 @@ pub fn recover(state: &State, machine: Node) -> Answer<Recovered> {
     }
     summary.push("Services that were created since are removed.".to_owned());
     summary.push(
-        "Start all surviving nodes before you deploy or restore anything: one that is off may have \
-         newer data."
+        "Start all surviving workers before you deploy or restore anything: one that is off may \
+         have newer data."
             .to_owned(),
     );
     summary.push("Repeat any later `node rm` or rotation of keys.".to_owned());
