@@ -10,12 +10,12 @@ pub(super) use remedies::{remedy, replace_data, use_backup, use_snapshot};
 
 use super::service::{Goal, paused_update, shown_tasks};
 use super::task::task as task_view;
-use super::{ClusterView, network, problems};
+use super::{ClusterView, data, network, problems};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::{PendingReason, Refusal};
 use crate::planner::scheduler::filter;
 use crate::state::deployments::{DeploymentStep, StopReason};
-use crate::state::{lookup, primaries};
+use crate::state::{lookup, primaries, volume_groups};
 use common::formats::units::display_bytes;
 use common::node::resources::{Resources, display_cpus};
 use common::node::{Node, NodeState};
@@ -64,6 +64,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     findings.extend(examination.of_rollback());
     findings.extend(examination.of_migration());
     findings.extend(examination.of_clients());
+    findings.extend(examination.of_old_data());
 
     let histories = histories(view, service);
     let recovered_at = recoveries(view, service);
@@ -233,6 +234,17 @@ impl Examination<'_> {
         network::problem_of_pause(self.view, self.service)
             .or_else(|| network::problem_of_ports(self.view, self.service))
             .map(Finding::from)
+    }
+
+    /// A service can be as desired, and still run on old data.
+    fn of_old_data(&self) -> Vec<Finding> {
+        volume_groups::groups(self.view.state)
+            .iter()
+            .filter(|it| it.services.contains(&self.service.id))
+            .flat_map(|it| data::problems(self.view, it))
+            .filter(|it| it.kind == ProblemKind::OldData)
+            .map(Finding::from)
+            .collect()
     }
 
     /// After an automatic rollback, the service is as desired, but the user wants to know what
