@@ -17,6 +17,7 @@ use common::node::{Availability, Node};
 use common::service::update::UpdateState;
 use common::service::{Mode, PreviousVersion, Service, ServicePhase, ServiceSpec};
 use common::task::{Slot, Task};
+use common::volume::snapshot::SnapshotKind;
 use common::volume::{PrimaryReason, Volume, VolumeHolderPhase, VolumeName};
 use common::{Name, NodeId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,11 +65,8 @@ pub enum Risk {
         from: String,
         to: String,
     },
-    #[error(
-        "this does not use the standby on {node}, which becomes a snapshot: `skep volume failover \
-         {volume}` does"
-    )]
-    StandbyNotUsed { volume: VolumeName, node: String },
+    #[error("this does not use {copy}: `{command}` does")]
+    CopyNotUsed { copy: String, command: String },
     #[error("this gives up {what} on {node}, which may have data that is nowhere else")]
     DataGivenUp { what: String, node: String },
     #[error(
@@ -78,6 +76,16 @@ pub enum Risk {
     WorkingTasksStopped { service: Name },
     #[error("{node} is down, so {service} stops there only when it is back")]
     StopDelayed { service: Name, node: String },
+}
+
+impl Risk {
+    pub(super) fn standby_not_used(state: &State, volume: &VolumeName, node: NodeId) -> Risk {
+        let node = lookup::node_name(state, node);
+        Risk::CopyNotUsed {
+            copy: format!("the standby on {node}, which becomes a snapshot"),
+            command: format!("skep volume failover {}", quoted(volume)),
+        }
+    }
 }
 
 fn way_without_primary(volume: &VolumeName, has_standby: bool) -> String {
@@ -364,13 +372,24 @@ impl Comparison<'_> {
             }];
 
             let standbys = before.standbys_of(volume);
-            risks.extend(standbys.map(|it| Risk::StandbyNotUsed {
-                volume: volume.clone(),
-                node: lookup::node_name(before, it.node),
-            }));
+            risks.extend(standbys.map(|it| Risk::standby_not_used(before, volume, it.node)));
+            risks.extend(self.of_archived_files(volume, primary.node));
             return risks;
         }
         Vec::new()
+    }
+
+    /// A user who knows that the node had the newest data may not know that it is a snapshot now.
+    fn of_archived_files(&self, volume: &VolumeName, node: NodeId) -> Option<Risk> {
+        let newest = self.before.newest_snapshot(volume);
+        let snapshot =
+            newest.filter(|it| it.node == node && it.kind == SnapshotKind::FormerPrimary)?;
+
+        let node = lookup::node_name(self.before, node);
+        Some(Risk::CopyNotUsed {
+            copy: format!("the files that {node} had, which are a snapshot now"),
+            command: format!("skep snapshot restore {} {}", quoted(volume), snapshot.id),
+        })
     }
 
     /// The copies that are no longer listed without the node. Any of them counts, because the

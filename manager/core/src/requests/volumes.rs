@@ -190,10 +190,7 @@ pub fn risks_of_removal(
             .standbys_of(name)
             .filter(|it| after.standby(it.id).is_none())
         {
-            risks.push(Risk::StandbyNotUsed {
-                volume: name.clone(),
-                node: lookup::node_name(state, standby.node),
-            });
+            risks.push(Risk::standby_not_used(state, name, standby.node));
         }
     }
     risks

@@ -345,6 +345,33 @@ fn a_state_from_before_a_move_raises_an_alarm_until_the_user_decides() {
 }
 
 #[test]
+fn why_offers_the_ways_out_of_old_data() {
+    let recovered = format!("save-state\n{MOVED}\nwrite data\nrecover\nwork\nadvance 1m\nplan");
+
+    let remedies = output_after("", &format!("{recovered}\nremedies db"));
+    assert!(
+        remedies.contains("skep snapshot restore data"),
+        "{remedies}"
+    );
+}
+
+#[test]
+fn a_new_primary_says_if_its_files_have_become_a_snapshot() {
+    let question_after = |commands: &str| {
+        let stop = "scale db 0\nsettle";
+        output_after("", &format!("{commands}\n{stop}\nasks set-primary data b"))
+    };
+
+    let question = question_after(&format!("save-state\n{MOVED}\nwrite data\nrecover\nwork"));
+    assert!(
+        question.contains("which are a snapshot now: `skep snapshot restore data "),
+        "{question}"
+    );
+
+    assert!(!question_after(FIRST_DAY).contains("snapshot restore"));
+}
+
+#[test]
 fn a_state_from_before_a_move_lists_the_data_of_both_nodes() {
     let recovered = format!("save-state\n{MOVED}\nwork\nwrite data\nrecover\nwork");
     assert_eq!(
