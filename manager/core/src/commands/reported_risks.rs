@@ -43,6 +43,7 @@ impl<'a> SpecChanges<'a> {
 
     pub(super) fn examine(&self, context: Context<'_>) -> Decided<Findings> {
         let state = context.view.state;
+        let reported = context.view.reported;
         let after = super::stacks::preview_of(state, self.changes);
         let request = Request {
             before: state,
@@ -52,6 +53,7 @@ impl<'a> SpecChanges<'a> {
         let writers = self.second_writers(context, request)?;
 
         let mut of_state = risks::of_changes(state, self.changes);
+        of_state.extend(risks::of_unused_snapshots(state, reported, self.changes));
         of_state.extend(risks::of_pruning(state, self.changes));
         of_state.extend(risks::of_resolved_images(state, self.resolved));
 
@@ -66,7 +68,7 @@ impl<'a> SpecChanges<'a> {
             .iter()
             .filter_map(|it| after.service_named(it.as_str()));
         let specs = Vec::from_iter(declared.map(|it| it.spec.clone()));
-        let of_paths = risks::of_moved_image_volumes(state, context.view.reported, &specs);
+        let of_paths = risks::of_moved_image_volumes(state, reported, &specs);
         findings.risks.extend(describe(&of_paths));
 
         for writer in writers {

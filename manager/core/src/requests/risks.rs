@@ -137,11 +137,31 @@ pub fn of_changes(before: &State, changes: &[Change]) -> Vec<Risk> {
     {
         risks.extend(comparison.of_scaling(service));
         risks.extend(comparison.of_mounts(service));
-        risks.extend(comparison.of_unused_snapshots(service));
         risks.extend(comparison.of_moved_tasks(service));
         risks.extend(comparison.of_stranded_tasks(service, &nodes));
     }
     risks
+}
+
+/// Returns the volumes that services get, and whose newest data is in a snapshot. That happens when
+/// a recovered state is older than the service.
+pub fn of_unused_snapshots(
+    before: &State,
+    reported: &ReportedState,
+    changes: &[Change],
+) -> Vec<Risk> {
+    let Ok(after) = before.dry_run(changes.to_vec()) else {
+        return Vec::new();
+    };
+    let comparison = Comparison {
+        before,
+        after: &after,
+    };
+
+    after
+        .active_services()
+        .flat_map(|it| comparison.of_unused_snapshots(reported, it))
+        .collect()
 }
 
 /// Returns the risks of removing the services that a file no longer has. Their anonymous volumes
@@ -505,9 +525,7 @@ impl Comparison<'_> {
         risks
     }
 
-    /// Finds the volumes that the service gets, and of which only snapshots are left. That happens
-    /// when a recovered state is older than the service.
-    fn of_unused_snapshots(&self, service: &Service) -> Vec<Risk> {
+    fn of_unused_snapshots(&self, reported: &ReportedState, service: &Service) -> Vec<Risk> {
         let before = self.before;
         let old = before.service(service.id);
         let had =
@@ -516,6 +534,13 @@ impl Comparison<'_> {
         let mut volumes = primaries::volumes(self.after, service, &service.spec.task, FIRST_SLOT);
         volumes.retain(|new| had.iter().all(|it| it.name != new.name));
         volumes.retain(|it| it.is_written_data() && self.nodes_before(&it.name).is_none());
+
+        // The task goes to a node that has the data in place.
+        volumes.retain(|it| {
+            let node = reported.node_with_newest_data(before, &it.name);
+            let node = node.and_then(|it| before.node(it));
+            node.is_none_or(|it| !service.spec.task.allows(it))
+        });
 
         let risk = |volume: &TaskVolume<'_>| {
             let snapshot = before.newest_snapshot(&volume.name)?;

@@ -319,8 +319,15 @@ fn plan_in_place(
 
         let mut volumes = snapshot.volumes.clone();
         volumes.retain(|it| state.primary(it).is_none());
-        let risk = format!("{} on {node} goes back to {when}", list(&volumes));
-        return Ok((volumes, vec![risk]));
+        let mut risks = vec![format!("{} on {node} goes back to {when}", list(&volumes))];
+
+        if let Some(other) = draft.reported.node_with_newest_data(state, name) {
+            risks.push(format!(
+                "{} has the newest data of {name}: to use that, just deploy its service",
+                node_name(state, other)
+            ));
+        }
+        return Ok((volumes, risks));
     };
 
     check_not_moving(state, &group)?;

@@ -396,6 +396,21 @@ fn a_service_asks_before_it_starts_beside_the_snapshot_of_a_lost_volume() {
 }
 
 #[test]
+fn a_service_does_not_ask_if_a_node_has_newer_data_than_the_snapshot() {
+    let deploy = "service blog replicas=1 volume=posts";
+    let forgotten = format!(
+        "save-state\ndown b\n{deploy}\nsettle\nvolumes a data posts\nup b\nadvance 10m
+         standby posts manual\nwork\nwrite posts\nrecover\nwork"
+    );
+
+    assert!(snapshots_after(&[&forgotten]).contains("b: former standby"));
+    assert_eq!(
+        output_after("", &format!("{forgotten}\nasks {deploy}")),
+        "asks nothing"
+    );
+}
+
+#[test]
 fn snapshots_are_offered_while_the_standby_is_down() {
     let lost = "down b\ndown a\nplan\nremove-node a\nplan\nhealth";
     let health = output_after("", &format!("{FIRST_DAY}\n{lost}"));

@@ -135,6 +135,25 @@ impl ReportedState {
             .get(volume)
     }
 
+    /// Returns a node that is up and has the volume in place, no older than its newest snapshot.
+    /// A recovered state may know that snapshot, but not the node that was the primary.
+    pub(crate) fn node_with_newest_data(
+        &self,
+        state: &State,
+        volume: &VolumeName,
+    ) -> Option<NodeId> {
+        let newest = state.newest_snapshot(volume)?.content()?;
+        let saved = newest.lineages.get(volume)?;
+        let is_later =
+            |marker: &Lineage| marker.epoch > saved.epoch || saved.is_ancestor_of(marker);
+
+        let (node, _) = self.inventories().find(|(node, inventory)| {
+            let marker = inventory.lineages.get(volume);
+            state.is_up(*node) && marker.is_some_and(is_later)
+        })?;
+        Some(node)
+    }
+
     /// Whether the primary's folder isn't the one that a standby has copied. That one has a marker.
     pub(super) fn has_lost_marker(&self, state: &State, node: NodeId, volume: &VolumeName) -> bool {
         let mut standbys = state.standbys_of(volume);

@@ -78,7 +78,13 @@ impl World {
     }
 
     pub(super) fn show_risks(&mut self, changes: &[Change]) {
-        let risks = risks::of_changes(&self.state, changes);
+        let mut risks = risks::of_changes(&self.state, changes);
+        risks.extend(risks::of_unused_snapshots(
+            &self.state,
+            &self.reported,
+            changes,
+        ));
+
         let mut lines: Vec<String> = risks.iter().map(|it| format!("asks: {it}")).collect();
         if lines.is_empty() {
             lines.push("asks nothing".to_owned());
