@@ -15,6 +15,7 @@ use crate::state::standbys::StandbyChange;
 use crate::state::volume_groups::{self, PolicyOrigin, VolumeGroup};
 use crate::state::volume_operations::{Initiator, OperationChange, OperationKind, VolumeOperation};
 use common::command::Risks;
+use common::formats::text::quoted;
 use common::formats::units::display_duration;
 use common::node::{Availability, Node, NodeSpec};
 use common::task::Task;
@@ -507,10 +508,11 @@ fn failover_risks(
     }
     if let Some(snapshot) = failover::newer_snapshot(draft, group.name()) {
         risks.push(format!(
-            "snapshot {} on {} is newer than the standby (see `skep snapshot ls {}`)",
-            snapshot.id,
+            "the snapshot on {} is newer than the standby: to use it instead, run `skep snapshot \
+             restore {} {}`",
             node_name(state, snapshot.node),
-            group.name()
+            quoted(group.name()),
+            snapshot.id
         ));
     }
     for missing in group.volumes.difference(volumes) {

@@ -312,9 +312,7 @@ pub(super) fn of_diverged_standby(view: ClusterView<'_>, group: &VolumeGroup) ->
     );
     let mut problem = group_problem(ProblemKind::OldData, group, summary).because(reason);
 
-    if snapshots::of_old_data(view, group).is_some() {
-        problem.remedies.extend(snapshots::use_newest(view, name));
-    }
+    problem.remedies.extend(snapshots::use_newest(view, name));
     if usable_standby(view, group, name) == Some(node) {
         let command = format!("skep volume failover {}", quoted(name));
         problem.remedies.push(remedy(

@@ -433,12 +433,16 @@ fn a_standby_does_not_get_ahead_of_a_move_to_a_third_node() {
 fn an_alarm_about_old_data_names_the_newest_snapshot() {
     let elsewhere = "node c\nc has-newer data\nplan\nc synced\nplan\nc synced\nplan";
 
-    let old = [FIRST_DAY, "a saves-image", NEXT_DAY, elsewhere].join("\n");
-    let health = output_after("", &format!("{old}\na old-image\nwork\nadvance 1m\nhealth"));
-    assert!(
-        health.contains(r#"["skep snapshot restore data "#),
-        "{health}"
-    );
+    // The second image is from before the data had a marker.
+    let images = [[FIRST_DAY, "a saves-image"], ["a saves-image", FIRST_DAY]];
+    for image in images.map(|it| it.join("\n")) {
+        let old = format!("{image}\n{NEXT_DAY}\n{elsewhere}\na old-image\nwork");
+        let health = output_after("", &format!("{old}\nadvance 1m\nhealth"));
+        assert!(
+            health.contains(r#"["skep snapshot restore data "#),
+            "{health}"
+        );
+    }
 
     // The snapshot on `b` is newer than the one on `c`, but has only just been reported.
     let recovered = format!("save-state\n{MOVED}\nwrite data\nrecover\ndown b\nwork\n{elsewhere}");

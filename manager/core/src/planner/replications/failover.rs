@@ -24,6 +24,7 @@ use common::node::{DownReason, NodeState};
 use common::task::Task;
 use common::volume::PathState;
 use common::volume::VolumeName;
+use common::volume::lineage::{Lineage, Relation};
 use common::volume::snapshot::SnapshotContent;
 use common::volume::standby::StandbyPolicy;
 use common::{Name, NodeId, Timestamp};
@@ -104,6 +105,11 @@ pub(crate) fn newer_snapshot<'a>(draft: &Draft<'a>, volume: &VolumeName) -> Opti
     let snapshot = state.newest_snapshot(volume)?;
     let lineage = snapshot.content()?.lineages.get(volume)?;
 
+    // Two branches of one epoch each have changes that the other lacks.
+    let is_behind = |copied: &Lineage| {
+        let has_diverged = copied.counted().relation_to(lineage) == Relation::Diverged;
+        copied.rank() < lineage.rank() && (copied.epoch < lineage.epoch || !has_diverged)
+    };
     let is_older = |standby: &Standby| {
         draft
             .reported
@@ -113,7 +119,7 @@ pub(crate) fn newer_snapshot<'a>(draft: &Draft<'a>, volume: &VolumeName) -> Opti
                     .content
                     .as_ref()
                     .and_then(|it| it.lineages.get(volume));
-                copied.is_none_or(|it| it.rank() < lineage.rank())
+                copied.is_none_or(is_behind)
             })
     };
     state.standbys_of(volume).all(is_older).then_some(snapshot)
