@@ -193,18 +193,23 @@ fn a_worker_follows_an_old_image_of_the_only_manager_only_after_a_recovery() {
         });
     };
     let running = || worker.docker(&["ps", "--quiet"]).lines().len();
-
-    restart_after("cp -a /var/lib/skep /root/image");
-    skep(
-        &lab,
-        &format!("{CREATE} newer --constraint node.role==worker box:1"),
-    )
-    .ok();
-    lab.wait_for("the worker has stored the milestone", WAIT_LIMIT, || {
+    let milestone = || {
         worker
-            .shell("grep 'milestone.*[0-9]' /var/lib/skep/member.json")
-            .is_ok()
-    });
+            .shell("grep milestone /var/lib/skep/member.json")
+            .stdout
+    };
+    let create = |service: &str| {
+        let before = milestone();
+        let command = format!("{CREATE} {service} --constraint node.role==worker box:1");
+        skep(&lab, &command).ok();
+        lab.wait_for("the worker has stored the milestone", WAIT_LIMIT, || {
+            milestone() != before
+        });
+    };
+
+    create("db --mount source=data,target=/data");
+    restart_after("cp -a /var/lib/skep /root/image");
+    create("newer");
 
     restart_after("rm -r /var/lib/skep && cp -a /root/image /var/lib/skep");
     lab.wait_for("the status names the cause", WAIT_LIMIT, || {
@@ -212,12 +217,17 @@ fn a_worker_follows_an_old_image_of_the_only_manager_only_after_a_recovery() {
             .stdout
             .contains("lacks changes that node rasp2 has seen")
     });
-    assert_eq!(running(), 1);
+    assert_eq!(running(), 2);
+
+    // The worker only seems to be down.
+    assert!(skep(&lab, "why db").stdout.contains("skep recover"));
+    let failover = skep(&lab, "volume failover --yes data").refused();
+    assert!(failover.contains("rasp2 is running"), "{failover}");
 
     assert!(skep(&lab, "recover").refused().contains("--yes"));
     skep(&lab, "recover --yes").ok();
     lab.wait_for("the worker follows", WAIT_LIMIT, || {
-        status(manager, "rasp2") == "Ready" && running() == 0
+        status(manager, "rasp2") == "Ready" && running() == 1
     });
 }
 

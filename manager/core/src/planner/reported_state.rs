@@ -451,6 +451,11 @@ impl ReportedState {
         (now.since(*refused_at) < 3 * CLONE_HELLO_PERIOD).then_some(*cause)
     }
 
+    /// Whether the node is running, but has seen changes that this leader lacks.
+    pub(crate) fn is_ahead_of_leader(&self, node: NodeId, now: Timestamp) -> bool {
+        !self.is_up_to_date(node) && self.refusal(node, now) == Some(SessionRefusal::NewerHistory)
+    }
+
     pub(crate) fn forget_volumes(&mut self, node: NodeId) {
         self.volumes.remove(&node);
     }

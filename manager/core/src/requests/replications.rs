@@ -152,6 +152,16 @@ pub fn fail_over(draft: &Draft<'_>, given: &str, node: Option<&str>) -> Answer<P
     let group = find_group(state, given)?;
     check_not_moving(state, &group)?;
 
+    if draft
+        .reported
+        .is_ahead_of_leader(group.primary, draft.now.at)
+    {
+        return conflict(format!(
+            "{} is running, but refuses a leader that lacks changes (see `skep status`)",
+            node_name(state, group.primary)
+        ));
+    }
+
     let chosen = choose_standby(draft, &group, name, node)?;
     Ok(Proposal {
         changes: vec![failover::start(draft, chosen.standby, Initiator::User)],

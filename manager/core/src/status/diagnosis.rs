@@ -88,6 +88,11 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
         }
     }
 
+    // Nodes only seem to be down then, so the other remedies would give up data for nothing.
+    if let Some(problem) = problems::of_old_state(view) {
+        findings = vec![problem.into()];
+    }
+
     let volumes = super::volume_locations(view, service);
     Diagnosis {
         service: service.spec.name.to_string(),

@@ -1,5 +1,6 @@
 //! What needs a user's attention: for `skep status`, the dashboard and alerts.
 
+use super::diagnosis::remedy;
 use super::operations::{Operation, progress_of_service};
 use super::{ClusterView, Goal, causes, expectations, network, rebalancing, replications};
 use crate::planner::crash_loop;
@@ -177,24 +178,23 @@ fn of_two_boards(state: &State) -> Option<Problem> {
     ))
 }
 
-fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
-    let witness = view.state.nodes().find(|it| {
-        !view.reported.is_up_to_date(it.id)
-            && view.reported.refusal(it.id, view.now.at) == Some(SessionRefusal::NewerHistory)
-    })?;
+pub(super) fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
+    let mut nodes = view.state.nodes();
+    let witness = nodes.find(|it| view.reported.is_ahead_of_leader(it.id, view.now.at))?;
 
     let summary = format!(
         "the leader lacks changes that node {} has seen, as on an old image of a card",
         witness.name
     );
     let advice = "its own tasks may run with old data. Start the other managers, or use a newer \
-                  card or backup. Or else give up those changes, and then see `skep status` for \
-                  volumes that have newer data";
-    let command = "skep recover";
-    Some(
-        Problem::new(ProblemKind::OldState, Subject::Cluster, summary, command)
-            .because(advice.to_owned()),
-    )
+                  card or backup";
+    let recover = remedy(
+        "give up those changes instead, and then see `skep status` for volumes with newer data",
+        "skep recover".to_owned(),
+    );
+
+    let problem = Problem::with_remedy(ProblemKind::OldState, Subject::Cluster, summary, recover);
+    Some(problem.because(advice.to_owned()))
 }
 
 pub(super) fn of_node(view: ClusterView<'_>, node: &Node) -> Vec<Problem> {
@@ -271,6 +271,9 @@ fn why_down(view: ClusterView<'_>, node: &Node, reason: &DownReason) -> String {
             "{address} connects with its replaced certificate, as from an old card: if that is \
              your board, run `{program} rejoin --manager-token TOKEN MANAGER` there"
         );
+    }
+    if view.reported.is_ahead_of_leader(node.id, view.now.at) {
+        return "it is running, but refuses a leader that lacks changes".to_owned();
     }
 
     // The time after which the node counted as down would contradict the age in the summary.
