@@ -233,12 +233,10 @@ impl<'a> Cluster<'a> {
         skep(self.lab, &line).ok();
     }
 
-    /// The source is only cut off, so its task goes on until its lease ends.
+    /// The source is only cut off, so its task goes on until its lease ends. A busy leader may
+    /// declare it down only after that, so the failover begins at once.
     fn start_failover(&self, source: &Host) -> WallTime {
         self.lab.cut_silently(source.index());
-        self.lab.wait_for("the source is down", WAIT_LIMIT, || {
-            ready(self.lab.host(1)) < HOSTS
-        });
 
         let stated = self.ledger.standby_complete_until();
         let line = format!("volume failover -d --yes {}", self.ledger.volume());
