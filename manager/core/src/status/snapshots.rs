@@ -42,7 +42,7 @@ pub fn snapshots(view: ClusterView<'_>) -> Vec<SnapshotView> {
     })
 }
 
-/// Returns the problem if the live data lacks changes that a snapshot has, and no failover, restore
+/// Returns the problem if the live data doesn't descend from a snapshot, and no failover, restore
 /// or user has decided so.
 pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem> {
     let state = view.state;
@@ -60,19 +60,24 @@ pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<
         .max_by_key(|it| it.content().map(SnapshotContent::rank))?;
 
     let name = newest.volumes.intersection(&group.volumes).next()?;
-    let summary = format!(
-        "{name} on {} lacks changes that snapshot {} on {} has",
-        state.holder_name(name, group.primary),
+    let live = format!("{name} on {}", state.holder_name(name, group.primary));
+    let saved = format!(
+        "snapshot {} on {}",
         newest.id,
         node_name(state, newest.node)
     );
+
+    let summary = match view.reported.live_lineage(state, name) {
+        Some(_) => format!("{live} lacks changes that {saved} has"),
+        None => format!("{live} has no record of {saved}, which may be newer"),
+    };
     let mut problem =
         group_problem(ProblemKind::OldData, group, summary).because(OLD_DATA_CAUSE.to_owned());
 
     if view.with_draft(|draft| can_restore(draft, newest.id, name)) {
         let command = format!("skep snapshot restore {} {}", quoted(name), newest.id);
         problem.remedies.push(remedy(
-            "restore that snapshot, which lacks the last changes",
+            "restore that snapshot, which lacks the last changes to the current data",
             command,
         ));
     }
@@ -114,19 +119,36 @@ fn is_newer_than_live_data(
             .state
             .volume(name)
             .filter(|_| group.volumes.contains(name));
-        let (Some(volume), Some(live)) = (recorded, view.reported.live_lineage(view.state, name))
-        else {
+        let Some(volume) = recorded else {
             return false;
         };
 
         // Only a marker is proof. That files have changed since follows from their times.
-        let is_left_behind = lineage.epoch < volume.epoch.max(live.epoch);
-        !is_left_behind && lineage.counted().relation_to(live) == Relation::Diverged
+        let saved = lineage.counted();
+        if saved.epoch < volume.epoch || saved.branches.is_empty() {
+            return false;
+        }
+
+        match view.reported.live_lineage(view.state, name) {
+            Some(live) => {
+                saved.epoch >= live.epoch && saved.relation_to(live) == Relation::Diverged
+            }
+            // The data that the snapshot came from had a marker, so this is another folder.
+            None => has_reported_markers(view, group.primary),
+        }
     };
 
     snapshot
         .content()
         .is_some_and(|it| it.lineages.iter().any(is_newer))
+}
+
+/// A node without markers sends no report about them.
+fn has_reported_markers(view: ClusterView<'_>, node: NodeId) -> bool {
+    let up_since = view.state.node(node).map(|it| it.status.since.at);
+    let since = up_since.unwrap_or_default().max(view.reported.leader_since);
+
+    view.reported.is_up_to_date(node) && view.now.at.since(since) >= REPORTED_WITHIN
 }
 
 fn of_snapshot(draft: &Draft<'_>, snapshot: &Snapshot) -> SnapshotView {

@@ -345,6 +345,19 @@ fn a_state_from_before_a_move_raises_an_alarm_until_the_user_decides() {
 }
 
 #[test]
+fn an_image_from_before_the_first_move_raises_an_alarm_although_it_has_no_marker() {
+    let image = "save-state\na saves-image";
+    let recovered = format!("{image}\n{MOVED}\nwork\nwrite data\na old-image\nrecover\nwork");
+
+    let alarm = alarm_after(&[&recovered]);
+    assert!(alarm.contains("on a has no record of snapshot"), "{alarm}");
+    assert_eq!(alarm_after(&[&recovered, "accept-loss data\nwork"]), "");
+
+    let by_hand = "scale db 0\nsettle\nset-primary data c\nvolumes c data\nwork";
+    assert_eq!(alarm_after(&[MOVED, "node c\nwork", by_hand]), "");
+}
+
+#[test]
 fn why_offers_the_ways_out_of_old_data() {
     let recovered = format!("save-state\n{MOVED}\nwrite data\nrecover\nwork\nadvance 1m\nplan");
 

@@ -320,6 +320,7 @@ impl World {
             of_orders: disk.reports,
             unlisted,
             lineages: markers
+                .filter(|(_, it)| it.marker != Marker::default())
                 .map(|(name, it)| (name, it.marker.lineage))
                 .collect(),
         };
