@@ -424,6 +424,22 @@ fn a_service_does_not_ask_if_a_node_has_newer_data_than_the_snapshot() {
 }
 
 #[test]
+fn a_forgotten_service_starts_on_the_newer_of_two_former_primaries() {
+    let deploy = "service blog replicas=1 volume=posts";
+
+    for newer in ["b", "c"] {
+        let forgotten = format!(
+            "node c\nsave-state\ndown b\ndown c\n{deploy}\nsettle\nvolumes a data posts
+             up b\nup c\nadvance 10m\nstandby posts manual\nwork\n{newer} has-newer posts
+             recover\nvolumes a data posts\nvolumes {newer} posts\nwork"
+        );
+
+        let placed = output_after("", &format!("{forgotten}\n{deploy}\nplan"));
+        assert!(placed.contains(&format!("blog.1 on {newer}")), "{placed}");
+    }
+}
+
+#[test]
 fn snapshots_are_offered_while_the_standby_is_down() {
     let lost = "down b\ndown a\nplan\nremove-node a\nplan\nhealth";
     let health = output_after("", &format!("{FIRST_DAY}\n{lost}"));

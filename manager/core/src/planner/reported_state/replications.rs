@@ -129,10 +129,12 @@ impl ReportedState {
 
     /// Returns the lineage of the volume's live data, as its primary has last reported it.
     pub(crate) fn live_lineage(&self, state: &State, volume: &VolumeName) -> Option<&Lineage> {
-        self.inventories
-            .get(&state.primary(volume)?)?
-            .lineages
-            .get(volume)
+        self.lineage_on(state.primary(volume)?, volume)
+    }
+
+    /// Returns the lineage in the marker of the files that the node has in the volume's place.
+    pub(crate) fn lineage_on(&self, node: NodeId, volume: &VolumeName) -> Option<&Lineage> {
+        self.inventories.get(&node)?.lineages.get(volume)
     }
 
     /// Returns a node that is up and has the volume in place, no older than its newest snapshot.
@@ -147,11 +149,11 @@ impl ReportedState {
         let is_later =
             |marker: &Lineage| marker.epoch > saved.epoch || saved.is_ancestor_of(marker);
 
-        let (node, _) = self.inventories().find(|(node, inventory)| {
-            let marker = inventory.lineages.get(volume);
-            state.is_up(*node) && marker.is_some_and(is_later)
-        })?;
-        Some(node)
+        let up = state.nodes().map(|it| it.id).filter(|it| state.is_up(*it));
+        let (node, marker) = up
+            .filter_map(|node| Some((node, self.lineage_on(node, volume)?)))
+            .max_by_key(|(_, marker)| marker.rank())?;
+        is_later(marker).then_some(node)
     }
 
     /// Whether the primary's folder isn't the one that a standby has copied. That one has a marker.

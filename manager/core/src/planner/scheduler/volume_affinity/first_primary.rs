@@ -14,6 +14,7 @@ use common::NodeId;
 use common::node::resources::Resources;
 use common::node::{Node, NodeState};
 use common::service::Service;
+use common::volume::lineage::Lineage;
 use common::volume::{PathState, VolumeHolderPhase, VolumeKind, VolumeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -129,7 +130,13 @@ fn nodes_with(draft: &Draft<'_>, service: &Service, name: &VolumeName) -> BTreeS
         Some(_) => has_content(draft, name, *node),
         None => draft.state.phase_on(name, *node) == Some(VolumeHolderPhase::Present),
     };
-    up.filter(has_data).collect()
+    let mut nodes = BTreeSet::from_iter(up.filter(has_data));
+
+    // After a recovery, a former primary may have the volume too. Markers tell which is newer.
+    let rank_on = |node: &NodeId| draft.reported.lineage_on(*node, name).map(Lineage::rank);
+    let newest = nodes.iter().filter_map(rank_on).max();
+    nodes.retain(|it| rank_on(it).is_none() || rank_on(it) == newest);
+    nodes
 }
 
 /// Returns the other services that must run on the same node, directly or through a third one.
