@@ -346,8 +346,9 @@ fn a_state_from_before_a_move_raises_an_alarm_until_the_user_decides() {
 
 #[test]
 fn an_image_from_before_the_first_move_raises_an_alarm_although_it_has_no_marker() {
-    let image = "save-state\na saves-image";
-    let recovered = format!("{image}\n{MOVED}\nwork\nwrite data\na old-image\nrecover\nwork");
+    let image = "write data\nsave-state\na saves-image";
+    let recovered =
+        format!("{image}\n{MOVED}\nwork\nwrite data\na old-image\nrecover\nvolumes a data\nwork");
 
     let alarm = alarm_after(&[&recovered]);
     assert!(alarm.contains("on a has no record of snapshot"), "{alarm}");
@@ -437,6 +438,14 @@ fn a_forgotten_service_starts_on_the_newer_of_two_former_primaries() {
         let placed = output_after("", &format!("{forgotten}\n{deploy}\nplan"));
         assert!(placed.contains(&format!("blog.1 on {newer}")), "{placed}");
     }
+}
+
+#[test]
+fn why_offers_the_copy_of_a_move_whose_source_has_died() {
+    let died = "mv data b\nb synced\nplan\ndb.1 shutdown\nplan\ndown a\nplan\nwork";
+
+    let remedies = output_after("", &format!("{died}\nremedies db"));
+    assert!(remedies.contains("skep snapshot "), "{remedies}");
 }
 
 #[test]

@@ -5,7 +5,8 @@ use crate::planner::previous_writer;
 use crate::planner::scheduler::filter;
 use crate::requests;
 use crate::state::deployments::{DeploymentStep, StopReason};
-use crate::state::{primaries, volume_groups};
+use crate::state::primaries::{self, TaskVolume, Tie};
+use crate::state::volume_groups;
 use crate::status::service::rollback_with_data;
 use crate::status::snapshots;
 use crate::status::{ClusterView, data};
@@ -585,10 +586,22 @@ impl Remedies<'_> {
         Some(remedies)
     }
 
+    /// Returns a volume that ties the service to the node.
+    fn volume_on(&self, node: &Node) -> Option<VolumeName> {
+        let state = self.view.state;
+        let mut volumes = primaries::volumes_of_service(state, self.service).into_iter();
+
+        let is_tied = |it: &TaskVolume<'_>| {
+            it.tie == Tie::Primary && state.primary(&it.name) == Some(node.id)
+        };
+        volumes.find(is_tied).map(|it| it.name)
+    }
+
     fn of_refusal(&self, node: &Node, refusal: &Refusal) -> Vec<Remedy> {
         let scale_down = self.scale_down().into_iter();
         match refusal {
-            Refusal::Down | Refusal::Joining => vec![inspect(node)],
+            Refusal::Down => self.of_down_node(node, self.volume_on(node).as_ref()),
+            Refusal::Joining => vec![inspect(node)],
             Refusal::Paused | Refusal::Draining => {
                 let purpose = format!("let {} run tasks", node.name);
                 let node = node.name.to_string();
