@@ -677,11 +677,16 @@ pub(crate) fn prevent_start(world: &mut World, node: NodeId, task: TaskId, id: &
     kill(world, node, task, id);
     if world.machine_mut(node).engine.find(id).is_ok() {
         world.trace_line(|| format!("the start of {task} on {node} is prevented"));
-        if let Some(attempt) = world.attempts.get_mut(&task) {
-            attempt.is_removed_by_hand = true;
-        }
-        remove(world, node, task);
+        remove_by_hand(world, node, task);
     }
+}
+
+/// Removes a container without the agent, which then has no record of it after a restart.
+pub(crate) fn remove_by_hand(world: &mut World, node: NodeId, task: TaskId) {
+    if let Some(attempt) = world.attempts.get_mut(&task) {
+        attempt.is_removed_by_hand = true;
+    }
+    remove(world, node, task);
 }
 
 /// The process of a container ends, for any reason.

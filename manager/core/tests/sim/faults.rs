@@ -289,10 +289,7 @@ fn container_is_removed(world: &mut World, id: NodeId) {
         return;
     };
     world.trace_line(|| format!("{task} on {id} is removed by hand"));
-    if let Some(attempt) = world.attempts.get_mut(&task) {
-        attempt.is_removed_by_hand = true;
-    }
-    engine::remove(world, id, task);
+    engine::remove_by_hand(world, id, task);
 }
 
 fn image_comes_or_goes(world: &mut World, id: NodeId) {

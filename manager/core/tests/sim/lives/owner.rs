@@ -230,7 +230,7 @@ impl Life {
             node.0
         ));
         for task in tasks {
-            engine::remove(&mut self.world, node, task);
+            engine::remove_by_hand(&mut self.world, node, task);
         }
 
         if !protected.contains(self.file.rows) {
