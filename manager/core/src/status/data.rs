@@ -169,7 +169,12 @@ pub(super) fn of_operation(
     }
 
     problem.caused_by = causes::node_down(state, current.target);
-    if helps_to_cancel(state, current) {
+
+    // Without its copy, the target can neither finish an automatic failover nor begin another.
+    let report = view.reported.report_on(current.id, current.version);
+    let is_hopeless = current.is_automatic() && report.is_some_and(|it| it.content.is_none());
+
+    if helps_to_cancel(state, current) || is_hopeless {
         let purpose = format!(
             "leave the data on {}",
             state.holder_name(name, group.primary)

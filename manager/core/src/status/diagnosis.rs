@@ -64,7 +64,7 @@ pub fn diagnose(view: ClusterView<'_>, service: &Service, slot: Option<Slot>) ->
     findings.extend(examination.of_rollback());
     findings.extend(examination.of_migration());
     findings.extend(examination.of_clients());
-    findings.extend(examination.of_old_data());
+    findings.extend(examination.of_data());
 
     let histories = histories(view, service);
     let recovered_at = recoveries(view, service);
@@ -241,13 +241,13 @@ impl Examination<'_> {
             .map(Finding::from)
     }
 
-    /// A service can be as desired, and still run on old data.
-    fn of_old_data(&self) -> Vec<Finding> {
+    /// Returns what no task shows: that the data is old, or that its move or failover is stuck.
+    fn of_data(&self) -> Vec<Finding> {
         volume_groups::groups(self.view.state)
             .iter()
             .filter(|it| it.services.contains(&self.service.id))
             .flat_map(|it| data::problems(self.view, it))
-            .filter(|it| it.kind == ProblemKind::OldData)
+            .filter(|it| matches!(it.kind, ProblemKind::OldData | ProblemKind::Stalled))
             .map(Finding::from)
             .collect()
     }

@@ -415,6 +415,18 @@ fn a_target_that_has_gone_back_in_time_does_not_become_the_primary() {
 }
 
 #[test]
+fn an_automatic_failover_offers_to_cancel_once_its_target_has_lost_the_copy() {
+    let remedies_after = |accident| {
+        let installing = automatic("down a\nplan\nadvance 5m\nplan\nplan");
+        let failing = format!("{installing}\n{accident}\nb full\nplan");
+        output_after("", &format!("{failing}\nremedies db"))
+    };
+
+    assert!(!remedies_after("plan").contains("--cancel"));
+    assert!(remedies_after("b old-image").contains("--cancel"));
+}
+
+#[test]
 fn no_task_starts_in_an_empty_folder_that_has_replaced_the_one_with_a_standby() {
     let health_after = |accident| {
         last_output(&format!(
