@@ -428,16 +428,15 @@ fn a_service_does_not_ask_if_a_node_has_newer_data_than_the_snapshot() {
 fn a_forgotten_service_starts_on_the_newer_of_two_former_primaries() {
     let deploy = "service blog replicas=1 volume=posts";
 
-    for newer in ["b", "c"] {
-        let forgotten = format!(
-            "node c\nsave-state\ndown b\ndown c\n{deploy}\nsettle\nvolumes a data posts
-             up b\nup c\nadvance 10m\nstandby posts manual\nwork\n{newer} has-newer posts
-             recover\nvolumes a data posts\nvolumes {newer} posts\nwork"
-        );
+    let forgotten = format!(
+        "save-state\ndown b\n{deploy}\nsettle\nvolumes a data posts\nup b\nadvance 10m
+         standby posts manual\nwork\nb has-newer posts\nrecover\nvolumes b posts\nwork"
+    );
 
-        let placed = output_after("", &format!("{forgotten}\n{deploy}\nplan"));
-        assert!(placed.contains(&format!("blog.1 on {newer}")), "{placed}");
-    }
+    // The node `b` is the busier one.
+    let load = "service web replicas=3 constraint=node.hostname==b\nsettle";
+    let placed = output_after("", &format!("{forgotten}\n{load}\n{deploy}\nplan"));
+    assert!(placed.contains("blog.1 on b"), "{placed}");
 }
 
 #[test]
