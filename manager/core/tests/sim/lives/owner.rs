@@ -473,7 +473,13 @@ impl Life {
             return self.deploy_commit_by_hand();
         }
         if words == ["stack", "deploy"] {
-            return self.deploy("shop");
+            self.deploy("shop");
+
+            let answer = self.ledger.story.last();
+            if answer.is_some_and(|it| it.contains("deploy the new name first")) {
+                self.run(super::upgrades::DEPLOY_OTHER_IMAGE);
+            }
+            return;
         }
         if let ["volume", "mv", volume, node] = words[..] {
             self.clear_place_if_asked(&VolumeName::new(volume), node);
