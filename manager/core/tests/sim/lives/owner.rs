@@ -815,22 +815,33 @@ impl Life {
         self.world.machine_mut(node).milestone = card.milestone;
         self.world.machine_mut(node).stored_tasks.clear();
         *self.card(node) = card;
-        for volume in super::file::VOLUMES.map(VolumeName::new) {
-            // skep cannot miss data that was destroyed before the node could report it.
-            let record = self.world.log.state().volume(&volume);
-            let is_unreported =
-                record.and_then(|it| it.phase_on(node)) == Some(VolumeHolderPhase::Expected);
-            let is_in_image = self.cards[&node].places.contains_key(&volume);
 
-            if record.and_then(|it| it.primary_node()) == Some(node)
-                && (is_in_image || is_unreported)
-            {
-                self.ledger
-                    .tamper_with(&volume, self.last_row(node, &volume), self.world.now);
-            }
-        }
+        let (held, others): (Vec<_>, Vec<_>) = super::file::VOLUMES
+            .map(VolumeName::new)
+            .into_iter()
+            .partition(|it| self.world.log.state().primary(it) == Some(node));
+        self.note_swapped_volumes(node, &held);
         self.repair_disk(node);
         self.run_for(5);
+
+        // The report that the node has installed a volume may have been on its way.
+        self.note_swapped_volumes(node, &others);
+    }
+
+    /// Records which of the volumes have gone back in time on their primary.
+    fn note_swapped_volumes(&mut self, node: NodeId, volumes: &[VolumeName]) {
+        for volume in volumes {
+            // skep cannot miss data that was destroyed before the node could report it.
+            let state = self.world.log.state();
+            let phase = state.volume(volume).and_then(|it| it.phase_on(node));
+            let is_unreported = phase == Some(VolumeHolderPhase::Expected);
+            let is_in_image = self.cards[&node].places.contains_key(volume);
+
+            if state.primary(volume) == Some(node) && (is_in_image || is_unreported) {
+                self.ledger
+                    .tamper_with(volume, self.last_row(node, volume), self.world.now);
+            }
+        }
     }
 
     fn break_disk(&mut self, node: NodeId, fault: DiskFault) {
