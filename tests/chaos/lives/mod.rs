@@ -64,7 +64,7 @@ pub(crate) fn run(first_seed: u64, duration: Duration) -> ExitCode {
 
     for seed in first_seed.. {
         let name = format!("life-{seed}-{}", std::process::id());
-        let lab = Lab::turned_off(&name, &[Engine::Installed; HOSTS]);
+        let lab = Lab::turned_off(&name, &[Engine::default(); HOSTS]);
 
         let play = || Life::new(&lab, seed).play(&steps::generate(seed));
         if catch_unwind(AssertUnwindSafe(play)).is_err() {

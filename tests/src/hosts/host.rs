@@ -19,6 +19,7 @@ const DAEMON_LIMIT: Duration = Duration::from_secs(30);
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 pub(super) const ENGINE: &str = "dockerd";
 pub(super) const DAEMON: &str = "skep";
+const DOCKER_PLUGINS: &str = "/usr/local/lib/docker/cli-plugins";
 /// The default socket of skep's command line.
 const DAEMON_SOCKET: &str = "run/skep/skep.sock";
 
@@ -42,13 +43,27 @@ impl Daemon {
 /// The Docker Engine of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
-    Installed,
-    /// The installed one, on a kernel that reports the 32-bit variant of its architecture.
-    Linux32,
-    /// The one of `deploy/dev/test-tools`, with the classic image store.
+    /// What a new installation gets: the newest engine, with the containerd image store and buildx.
+    /// `deploy/dev/test-tools` downloads it.
+    Newest,
+    /// The newest engine with the classic image store, which upgraded installations keep.
     ClassicStore,
-    /// The same with the containerd image store.
-    ContainerdStore,
+    /// The engine that is installed on this machine, without buildx. Debian 12 has Docker 20.10,
+    /// the oldest version that skep supports.
+    Installed,
+    /// The installed engine, on a kernel that reports the 32-bit variant of its architecture.
+    Linux32,
+}
+
+impl Default for Engine {
+    /// `SKEP_LAB_ENGINE=installed` runs a test on the installed engine instead of the newest one.
+    fn default() -> Engine {
+        match std::env::var("SKEP_LAB_ENGINE").as_deref() {
+            Ok("installed") => Engine::Installed,
+            Ok(other) => panic!("SKEP_LAB_ENGINE is {other:?}, but can only be `installed`"),
+            Err(_) => Engine::Newest,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -334,10 +349,6 @@ impl Host {
     }
 
     pub fn start_engine(&self) {
-        if self.engine == Engine::ContainerdStore {
-            let settings = br#"{"features": {"containerd-snapshotter": true}}"#;
-            self.write_file("/etc/docker/daemon.json", settings);
-        }
         let command = engine_command(&self.names, self.engine);
         self.with_machine(|machine| machine.start(ENGINE, &command));
         let ready = poll(ENGINE_LIMIT, || {
@@ -358,6 +369,15 @@ impl Host {
         );
     }
 
+    /// Makes a program of the tests a subcommand of `docker` on this host.
+    pub fn install_docker_plugin(&self, program: &str) {
+        let script = r#"mkdir -p "$1" && ln -sf "$2" "$1""#;
+        let program = binary(program).display().to_string();
+
+        // This fails on a card that is full, but the link is still there from the first boot.
+        self.run(&["sh", "-c", script, "sh", DOCKER_PLUGINS, &program]);
+    }
+
     pub fn engine_answers(&self) -> bool {
         self.engine_returns_ok("/_ping")
     }
@@ -374,6 +394,9 @@ impl Host {
         assert!(!self.is_on(), "{} is already on", self.name());
         *lock(&self.machine) = Some(Machine::boot(&self.names));
         self.apply_address();
+        if matches!(self.engine, Engine::Newest | Engine::ClassicStore) {
+            self.install_docker_plugin("tools/docker-buildx");
+        }
         self.start_engine();
         let daemon = *lock(&self.daemon);
         if let Some(kind) = daemon {
@@ -457,7 +480,7 @@ fn engine_command(names: &HostNames, engine: Engine) -> Vec<String> {
     let wrapper = match engine {
         Engine::Installed => Vec::new(),
         Engine::Linux32 => vec!["linux32".to_owned()],
-        Engine::ClassicStore | Engine::ContainerdStore => {
+        Engine::Newest | Engine::ClassicStore => {
             let path = std::env::var("PATH").unwrap_or_default();
             vec![
                 "env".to_owned(),
@@ -482,9 +505,16 @@ fn engine_command(names: &HostNames, engine: Engine) -> Vec<String> {
         "--exec-opt",
         "native.cgroupdriver=cgroupfs",
     ];
+    let store: &[&str] = match engine {
+        Engine::Newest => &["--feature", "containerd-snapshotter=true"],
+        Engine::ClassicStore => &["--feature", "containerd-snapshotter=false"],
+        Engine::Installed | Engine::Linux32 => &[],
+    };
+
+    let words = words.iter().chain(&groups).chain(store);
     wrapper
         .into_iter()
-        .chain(words.iter().chain(&groups).map(|&word| word.to_owned()))
+        .chain(words.map(|&word| word.to_owned()))
         .collect()
 }
 

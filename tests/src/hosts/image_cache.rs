@@ -3,24 +3,30 @@
 
 use std::path::{Path, PathBuf};
 
+use super::Engine;
 use super::command::{binary, run};
 use super::names::HostNames;
 use crate::images::digest;
 
-/// Where the classic image store keeps images, in the engine's data directory.
-const FOLDERS: [&str; 2] = ["image", "overlay2"];
-
 #[derive(Debug)]
 pub(super) struct ImageCache {
     folder: PathBuf,
+    /// The folders of the image store, in the engine's data directory.
+    store: &'static [&'static str],
 }
 
 impl ImageCache {
     /// For an image in the format of `docker save`. All test processes share the cache.
-    pub(super) fn of(archive: &[u8]) -> ImageCache {
-        let name = format!("image-{}", digest(archive));
+    pub(super) fn of(archive: &[u8], engine: Engine) -> ImageCache {
+        let name = format!("image-{engine:?}-{}", digest(archive));
+        let store: &[&str] = match engine {
+            Engine::Newest => &["containerd"],
+            Engine::ClassicStore | Engine::Installed | Engine::Linux32 => &["image", "overlay2"],
+        };
+
         ImageCache {
             folder: binary("labhost").with_file_name(name),
+            store,
         }
     }
 
@@ -31,13 +37,14 @@ impl ImageCache {
     /// From a host that has loaded the image and done nothing else. The cache stays empty if the
     /// engine has another image store.
     pub(super) fn fill(&self, host: &HostNames) {
-        if FOLDERS
+        if self
+            .store
             .iter()
             .all(|it| host.engine_folder().join(it).exists())
         {
             let copy = tempfile::tempdir_in(self.folder.parent().expect("it is in a folder"));
             let copy = copy.expect("the test can write to the folder of its programs");
-            copy_folders(&host.engine_folder(), copy.path());
+            self.copy_store(&host.engine_folder(), copy.path());
             // Fails if another test was faster.
             drop(std::fs::rename(copy.path(), &self.folder));
         }
@@ -46,11 +53,13 @@ impl ImageCache {
     /// Before the host's first boot.
     pub(super) fn copy_to(&self, host: &HostNames) {
         std::fs::create_dir_all(host.engine_folder()).expect("the lab's folder is writable");
-        copy_folders(&self.folder, &host.engine_folder());
+        self.copy_store(&self.folder, &host.engine_folder());
     }
-}
 
-fn copy_folders(from: &Path, to: &Path) {
-    let [first, second] = FOLDERS.map(|it| from.join(it).display().to_string());
-    run(&["cp", "-a", &first, &second, &to.display().to_string()]).ok();
+    fn copy_store(&self, from: &Path, to: &Path) {
+        for folder in self.store {
+            let [from, to] = [&from.join(folder), to].map(|it| it.display().to_string());
+            run(&["cp", "-a", &from, &to]).ok();
+        }
+    }
 }

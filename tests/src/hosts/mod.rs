@@ -49,7 +49,7 @@ pub struct Lab {
 impl Lab {
     /// Creates the switch and boots all hosts with their engines.
     pub fn new(name: &str, hosts: usize) -> Lab {
-        Lab::with_engines(name, &vec![Engine::Installed; hosts])
+        Lab::with_engines(name, &vec![Engine::default(); hosts])
     }
 
     /// One host for each engine.
@@ -61,8 +61,8 @@ impl Lab {
 
     /// Every host has an image, given in the format of `docker save`.
     pub fn with_image(name: &str, hosts: usize, archive: &[u8]) -> Lab {
-        let lab = Lab::turned_off(name, &vec![Engine::Installed; hosts]);
-        let cache = ImageCache::of(archive);
+        let lab = Lab::turned_off(name, &vec![Engine::default(); hosts]);
+        let cache = ImageCache::of(archive, Engine::default());
         if cache.is_filled() {
             lab.hosts().for_each(|it| cache.copy_to(&it.names));
             lab.power_on_all();
@@ -76,7 +76,7 @@ impl Lab {
 
     /// Each host has a file system of this size, on which a power cut loses what is not synced.
     pub fn with_cards(name: &str, hosts: usize, mebibytes: u32) -> Lab {
-        let lab = Lab::turned_off(name, &vec![Engine::Installed; hosts]);
+        let lab = Lab::turned_off(name, &vec![Engine::default(); hosts]);
         for host in lab.hosts() {
             card::create(&host.names, mebibytes);
         }

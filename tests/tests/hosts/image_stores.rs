@@ -1,7 +1,7 @@
 //! Copies between engines with the classic image store and with the containerd image store.
 
 use tests::cluster::{assert_no_errors, form, read_in_containers, skep};
-use tests::hosts::Engine::{ClassicStore, ContainerdStore, Installed};
+use tests::hosts::Engine::{ClassicStore, Installed, Newest};
 use tests::hosts::{Host, Lab};
 
 const LAYER_BYTES: u64 = 2_000_000;
@@ -11,10 +11,7 @@ const CREATE: &str = "service create -q --mode global --update-parallelism 0 --u
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn each_store_sends_an_image_and_its_update_to_all_others() {
-    let lab = Lab::with_engines(
-        "stores",
-        &[Installed, ClassicStore, ContainerdStore, ContainerdStore],
-    );
+    let lab = Lab::with_engines("stores", &[Installed, ClassicStore, Newest, Newest]);
     form(&lab, 1);
     let first = lab.host(1);
     first.write_file("/root/app/Dockerfile", DOCKERFILE);

@@ -91,7 +91,7 @@ fn only_the_tags_of_users_make_a_version_the_newest() {
     form(&lab, 1);
     let first = lab.host(1);
     let second = lab.host(2);
-    let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:dev"]).ok();
+    let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:mine"]).ok();
     let create = "service create -q --constraint node.hostname==rasp1 --name";
     let update = || {
         skep(&lab, "service update -d --image app:dev shop_web").ok();

@@ -82,7 +82,7 @@ fn three_nodes_run_a_private_image_after_a_login_and_one_download() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
-    let lab = Lab::with_engines("moving-tag", &[Engine::Installed, Engine::ContainerdStore]);
+    let lab = Lab::with_engines("moving-tag", &[Engine::Installed, Engine::Newest]);
     form(&lab, 1);
     let registry = Registry::new(&lab);
     registry.push(&version("1"));
@@ -148,7 +148,7 @@ fn a_pull_succeeds_after_a_restart_of_the_registry() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
-    let lab = Lab::with_engines("base-images", &[Engine::Installed, Engine::ContainerdStore]);
+    let lab = Lab::with_engines("base-images", &[Engine::Installed, Engine::Newest]);
     form(&lab, 1);
     let registry = Registry::new(&lab);
     let first = lab.host(1);
@@ -183,7 +183,7 @@ fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn an_image_runs_although_the_containerd_store_lacks_its_layer_files() {
-    let lab = Lab::with_engines("no-files", &[Engine::Installed, Engine::ContainerdStore]);
+    let lab = Lab::with_engines("no-files", &[Engine::Installed, Engine::Newest]);
     form(&lab, 1);
     let registry = Registry::new(&lab);
     let worker = "node.role==worker";
