@@ -76,6 +76,20 @@ pub struct ServiceSpec {
     /// The job runs at these times, instead of once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
+    #[serde(default)]
+    pub on_unhealthy: OnUnhealthy,
+}
+
+string_enum! {
+    /// What happens to the only task of a service when it fails its health check.
+    #[derive(Default)]
+    pub enum OnUnhealthy {
+        /// It is stopped and replaced, as in Docker Swarm.
+        #[default]
+        Replace = "replace",
+        /// It is reported and keeps running, as in Docker Compose. It may be migrating its data.
+        Keep = "keep",
+    }
 }
 
 impl ServiceSpec {
@@ -96,7 +110,19 @@ impl ServiceSpec {
             no_rebalance: false,
             autoscale: None,
             schedule: None,
+            on_unhealthy: OnUnhealthy::default(),
         }
+    }
+
+    /// Whether the service never has more than one replica.
+    pub fn is_single(&self) -> bool {
+        !self.mode.is_per_node() && !self.has_several_replicas()
+    }
+
+    /// Whether a task keeps running when it fails its health check. One of several replicas never
+    /// does, because the others serve while it is replaced.
+    pub fn keeps_unhealthy_task(&self) -> bool {
+        self.on_unhealthy == OnUnhealthy::Keep && self.is_single()
     }
 
     pub fn is_one_off(&self) -> bool {

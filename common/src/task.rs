@@ -130,7 +130,7 @@ pub struct InvalidTransition {
 pub struct TaskStatus {
     pub state: TaskState,
     pub since: Stamp,
-    /// Why the task failed. `None` means that it has not failed.
+    /// Why the task failed, or why it is unhealthy although it keeps running.
     pub failure: Option<Failure>,
 }
 
@@ -263,6 +263,27 @@ impl Task {
             return Err(InvalidTransition { from, to });
         }
         Ok(())
+    }
+
+    /// Like [`Task::check_transition`], but also accepts a change in the health of a running task.
+    pub fn check_report(&self, report: &Observation) -> Result<(), InvalidTransition> {
+        let keeps_running =
+            self.status.state == TaskState::Running && report.state == TaskState::Running;
+
+        if keeps_running && self.status.failure != report.failure {
+            return Ok(());
+        }
+        self.check_transition(report.state)
+    }
+
+    /// Whether the task runs, and passes its health check if it has one.
+    pub fn is_healthy(&self) -> bool {
+        self.status.state == TaskState::Running && self.status.failure.is_none()
+    }
+
+    /// Whether the task keeps running although it fails its health check.
+    pub fn is_unhealthy(&self) -> bool {
+        self.status.state == TaskState::Running && self.status.failure.is_some()
     }
 
     /// Whether the task is ready on its node, but must not start yet.

@@ -84,6 +84,7 @@ pub fn forced_end(
     goal: TaskGoal,
     container: &ContainerStatus,
     lease: LeaseStatus,
+    keeps_unhealthy: bool,
 ) -> Option<EndReason> {
     let ContainerStatus::Running(_, health) = container else {
         return None;
@@ -93,9 +94,10 @@ pub fn forced_end(
         (DesiredState::Running, _) if lease == LeaseStatus::Expired => {
             Some(EndReason::LeaseExpired)
         }
-        (DesiredState::Running, Health::Unhealthy { detail }) => Some(EndReason::Unhealthy {
-            detail: detail.clone(),
-        }),
+        (DesiredState::Running, Health::Unhealthy { detail }) if !keeps_unhealthy => {
+            let detail = detail.clone();
+            Some(EndReason::Unhealthy { detail })
+        }
         // Another task still runs in the slot: two of them must not run at once.
         (DesiredState::Ready, _) => Some(EndReason::StartedExternally),
         (DesiredState::Running | DesiredState::Shutdown | DesiredState::Remove, _) => None,
@@ -142,7 +144,7 @@ pub fn next_operation(
     }
 }
 
-/// Returns the state to report for a task.
+/// Returns the state to report for a task that has no [`forced_end`].
 pub fn observe(
     goal: TaskGoal,
     container: &ContainerStatus,
@@ -167,6 +169,10 @@ pub fn observe(
                 message,
                 ..Observation::of(TaskState::Starting)
             };
+        }
+        ContainerStatus::Running(_, Health::Unhealthy { detail }) if !is_stopping => {
+            let detail = detail.clone();
+            return Observation::failed(TaskState::Running, Failure::Unhealthy { detail });
         }
         // A task that is stopped on request has not failed, even if its health check fails.
         ContainerStatus::Running(_, Health::Starting(_) | Health::Unhealthy { .. }) => {

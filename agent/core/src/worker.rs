@@ -485,7 +485,11 @@ fn reconcile_task(
     let mut forced_end = None;
     let mut own_stop = None;
     if !entry.has_ended() {
-        forced_end = task_machine::forced_end(goal, &entry.container, lease);
+        let keeps_unhealthy = entry
+            .assignment
+            .as_ref()
+            .is_some_and(|it| it.keeps_unhealthy);
+        forced_end = task_machine::forced_end(goal, &entry.container, lease, keeps_unhealthy);
         own_stop = entry.own_stop_reason(goal);
     }
 

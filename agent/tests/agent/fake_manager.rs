@@ -472,6 +472,7 @@ pub(crate) fn assignment(task: u64, image: &str, desired: DesiredState) -> Assig
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
+        keeps_unhealthy: false,
         image_volumes: [].into(),
         required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),

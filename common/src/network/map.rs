@@ -192,7 +192,8 @@ pub struct MappedTask {
     pub id: TaskId,
     pub slot: Slot,
     pub node: NodeId,
-    /// Whether it gets new connections: it runs, is healthy, and is not about to be stopped.
+    /// Whether it gets new connections: it runs, is not about to be stopped, and is healthy or has
+    /// no healthy task beside it.
     pub serves: bool,
     pub addresses: BTreeMap<NetworkId, IpAddr>,
 }

@@ -31,6 +31,7 @@ pub struct ComposeContainer {
     /// The version that it runs. A pull may have moved the tag since.
     pub image: Option<ImageRef>,
     pub is_running: bool,
+    pub is_unhealthy: bool,
     /// As in `docker run --restart`, such as `on-failure:3`.
     pub restart_policy: String,
     /// Its writable mounts.

@@ -119,6 +119,8 @@ string_enum! {
         UpdateFailed = "update-failed",
         JobFailed = "job-failed",
         ReplicasMissing = "replicas-missing",
+        /// A service's only task fails its health check, and keeps running.
+        Unhealthy = "unhealthy",
         /// A task runs, but does not listen where its published ports or domains lead.
         PortClosed = "port-closed",
         /// An operation keeps failing, or makes no progress.
@@ -307,6 +309,7 @@ impl ProblemKind {
             | Kind::UpdateFailed
             | Kind::JobFailed
             | Kind::ReplicasMissing
+            | Kind::Unhealthy
             | Kind::PortClosed
             | Kind::Address
             | Kind::Proxy

@@ -35,6 +35,8 @@ pub struct Assignment {
     /// The task runs to completion, so its agent waits for no port, and its anonymous volumes end
     /// with it.
     pub is_job: bool,
+    /// The task keeps running if it fails its health check. This may change while it runs.
+    pub keeps_unhealthy: bool,
     /// Where the service has had the `VOLUME` of an image. The node adds the paths of this image.
     pub image_volumes: ImageVolumes,
     /// The volumes and paths in which the task must find its data. Docker would create them empty.

@@ -15,7 +15,7 @@ enums! {
         Quorum OldState FailoverDelayed FailoverPossible DataMissing WritesLost OldData
         SecondWriter StaleMount Receiver SplitBrain PortClosed PathBlocked WrongClock Stolen
         NotDeployed PlainTunnel
-        NodeCloned NodeDown CrashLoop UpdateFailed JobFailed ReplicasMissing
+        NodeCloned NodeDown CrashLoop UpdateFailed JobFailed ReplicasMissing Unhealthy
         Stalled Address Proxy Domain Standby Backup Overdue Progressing Unbalanced NoRoom Overloaded
         DiskFull TooHot UnderVoltage Certificate NodeWarning Versions Notice
     }

@@ -186,6 +186,7 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
         }],
         ports: ports(),
         endpoint: EndpointMode::DnsRoundRobin,
+        on_unhealthy: common::service::OnUnhealthy::Keep,
         domains: vec![common::domains::Route {
             strip_path: true,
             hsts: true,
@@ -493,6 +494,7 @@ fn assignments() {
         target_ports: vec![80],
         was_running: true,
         is_job: true,
+        keeps_unhealthy: false,
         image_volumes: [("/data".to_owned(), "db-anonymous-data".to_owned())].into(),
         required_volumes: [VolumeName::new("data")].into(),
         volume_instances: [(VolumeName::new("data"), VolumeInstance(7))].into(),

@@ -11,8 +11,8 @@ use common::service::update::{
     FailureAction, Update, UpdateFailure, UpdateOrder, UpdatePolicy, UpdateState,
 };
 use common::service::{
-    Dependency, DependencyCondition, Mode, PreviousVersion, RestartCondition, RestartPolicy,
-    Service, ServiceEndpoint, ServicePhase, ServiceSpec, TaskSpec,
+    Dependency, DependencyCondition, Mode, OnUnhealthy, PreviousVersion, RestartCondition,
+    RestartPolicy, Service, ServiceEndpoint, ServicePhase, ServiceSpec, TaskSpec,
 };
 use common::volume::VolumePolicy;
 use std::collections::BTreeMap;
@@ -54,6 +54,7 @@ messages! {
 }
 
 enums! {
+    default "on_unhealthy": service_spec::OnUnhealthy = OnUnhealthy { Replace Keep }
     "restart.condition": v1::restart_policy::Condition = RestartCondition { Never OnFailure Any }
     "depends_on.condition": v1::dependency::DependencyCondition = DependencyCondition {
         Started Healthy CompletedSuccessfully

@@ -203,13 +203,14 @@ impl Entry {
 
     /// Reports a message without changing the state.
     pub(super) fn report_message(&mut self, message: String) -> Option<Action> {
-        let state = self
-            .observed
-            .as_ref()
-            .map_or(TaskState::Accepted, |it| it.state);
+        let (state, failure) = match &self.observed {
+            Some(last) => (last.state, last.failure.clone()),
+            None => (TaskState::Accepted, None),
+        };
 
         self.advance(Observation {
             message,
+            failure,
             ..Observation::of(state)
         })
     }
@@ -708,7 +709,8 @@ fn supersedes(new: &Observation, before: &Observation) -> bool {
     let has_new_ports =
         new.listening_ports.is_some() && new.listening_ports != before.listening_ports;
     let has_new_volumes = !new.image_volumes.is_subset(&before.image_volumes);
-    has_new_message || has_new_ports || has_new_volumes
+    let has_new_health = new.failure.is_some() != before.failure.is_some();
+    has_new_message || has_new_ports || has_new_volumes || has_new_health
 }
 
 fn operation_of(outcome: &Outcome) -> OperationKind {

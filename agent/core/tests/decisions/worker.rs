@@ -340,6 +340,15 @@ fn operations_that_finish_after_they_were_given_up_are_adopted() {
 }
 
 #[test]
+fn an_unhealthy_task_keeps_running_until_it_is_one_of_several() {
+    check(
+        "restart; listing; listed 1=running; all 1=run+keep; event 1 check:unhealthy:refused;
+         event 1 check:healthy; event 1 check:unhealthy:refused; put 1=run; done 1 stopped",
+        expect![""],
+    );
+}
+
+#[test]
 fn an_unhealthy_task_has_failed_even_if_its_stop_was_given_up() {
     let actions = run(
         "restart; listing; listed 1=running; all 1=run; event 1 check:unhealthy:refused;

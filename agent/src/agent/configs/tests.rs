@@ -37,6 +37,7 @@ fn assignment(config_refs: Vec<ConfigRef>) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
+        keeps_unhealthy: false,
         image_volumes: [].into(),
         required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),

@@ -5,7 +5,9 @@ use super::volume_files::name_of;
 use super::{Docker, allow_missing, health_checks};
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{EngineError, EngineResult};
-use bollard::models::{ContainerSummary, ContainerUpdateBody, MountPoint, RestartPolicy};
+use bollard::models::{
+    ContainerSummary, ContainerUpdateBody, HealthStatusEnum, MountPoint, RestartPolicy,
+};
 use bollard::query_parameters::{
     ListContainersOptionsBuilder, ListNetworksOptionsBuilder, StartContainerOptions,
     StopContainerOptions,
@@ -163,6 +165,9 @@ impl Docker {
         let client = self.client().await?;
         let inspection = Box::pin(health_checks::inspect(&client, &container.name));
         let inspected = self.quickly(inspection).await?;
+
+        let health = inspected.state.and_then(|it| it.health?.status);
+        container.is_unhealthy = health == Some(HealthStatusEnum::UNHEALTHY);
 
         let policy = inspected.host_config.and_then(|it| it.restart_policy);
         container.restart_policy = describe_policy(&policy.unwrap_or_default());

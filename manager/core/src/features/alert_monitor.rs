@@ -133,7 +133,7 @@ fn delays(kind: ProblemKind) -> Option<Delays> {
         | ProblemKind::Backup
         | ProblemKind::NotDeployed => (0, 10),
         ProblemKind::CrashLoop => (0, 60),
-        ProblemKind::ReplicasMissing => (120, 30),
+        ProblemKind::ReplicasMissing | ProblemKind::Unhealthy => (120, 30),
         ProblemKind::DiskFull | ProblemKind::TooHot | ProblemKind::Certificate => (30, 120),
         ProblemKind::Proxy | ProblemKind::Stalled | ProblemKind::DataMissing => (30, 30),
         // A new leader waits for minutes before it calls anything overdue.

@@ -5,6 +5,7 @@ use crate::state::State;
 use crate::state::primaries::{self, Tie};
 use crate::state::{task_ports, volume_groups};
 use common::network::Protocol;
+use common::service::OnUnhealthy;
 use common::task::assignment::{AssignedTasks, Assignment, AssignmentSet};
 use common::task::{DesiredState, Task};
 use common::volume::{VolumeHolderPhase, VolumeName};
@@ -73,11 +74,37 @@ pub(super) fn with_accepted_writers(state: &State) -> Vec<(NodeId, DirtyTask)> {
     found
 }
 
-/// Returns the tasks that may have been sent before the volumes of their image were recorded.
-pub(super) fn with_image_volumes(state: &State, service: ServiceId) -> Vec<(NodeId, DirtyTask)> {
+/// Returns the tasks whose assignments a change of their service may have outdated.
+pub(super) fn following_service(state: &State, service: ServiceId) -> Vec<(NodeId, DirtyTask)> {
     let again = |(node, task): (NodeId, &Arc<Task>)| (node, DirtyTask::to_send_again(task));
-    let tasks = anonymous_volumes::tasks_with_names(state, service);
-    tasks.map(again).collect()
+
+    // These may have been sent before the volumes of their image were recorded.
+    let with_image_volumes = anonymous_volumes::tasks_with_names(state, service);
+    with_image_volumes
+        .chain(may_keep_unhealthy(state, service))
+        .map(again)
+        .collect()
+}
+
+/// Returns the tasks for which [`Assignment::keeps_unhealthy`] may have changed.
+fn may_keep_unhealthy(state: &State, id: ServiceId) -> Vec<(NodeId, &Arc<Task>)> {
+    let Some(service) = state.service(id) else {
+        return Vec::new();
+    };
+    let previous = service.history.iter().map(|it| &*it.spec);
+    let mut specs = previous.chain([&service.spec]);
+    if specs.all(|it| it.on_unhealthy == OnUnhealthy::Replace) {
+        return Vec::new();
+    }
+
+    let live = state.tasks_of(id).filter(|it| it.is_live());
+    let placed = live.filter_map(|it| Some((it.placement.node()?, it)));
+    if service.spec.is_single() {
+        return placed.collect();
+    }
+
+    // Of several replicas, only the oldest one can have been alone.
+    Vec::from_iter(placed.min_by_key(|(_, it)| it.created.at))
 }
 
 /// Returns the tasks of a node whose assignments can change in more than the desired state. Neither
@@ -86,7 +113,7 @@ pub(super) fn with_image_volumes(state: &State, service: ServiceId) -> Vec<(Node
 pub(super) fn possibly_missed(state: &State, node: NodeId) -> Vec<DirtyTask> {
     let mut found = with_accepted_writers(state);
     for service in BTreeSet::from_iter(state.services_on(node)) {
-        found.extend(with_image_volumes(state, service));
+        found.extend(following_service(state, service));
     }
 
     let on_node = found.into_iter().filter(|(on, _)| *on == node);
@@ -149,6 +176,7 @@ fn assignment(state: &State, task: &Task) -> Option<Assignment> {
         target_ports: published.chain(of_domains).collect(),
         was_running: task.ran.is_some(),
         is_job: service.spec.mode.is_job(),
+        keeps_unhealthy: service.spec.keeps_unhealthy_task(),
         image_volumes: service.image_volumes.clone(),
         volume_instances: required_volumes.iter().filter_map(instance_of).collect(),
         required_volumes,

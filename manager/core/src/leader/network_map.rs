@@ -293,27 +293,35 @@ fn service(state: &State, service: &Service) -> Option<MappedService> {
 
 fn tasks(state: &State, service: &Service) -> Vec<MappedTask> {
     let has_domains = !service.spec.domains.is_empty();
+    let has_healthy = state
+        .tasks_of(service.id)
+        .any(|it| it.is_healthy() && can_serve(state, it));
+
     let mut tasks: Vec<MappedTask> = state
         .tasks_of(service.id)
         .filter(|it| has_domains || !it.addresses.is_empty())
         .filter(|it| !it.status.state.is_terminal())
-        .filter_map(|it| task(state, it))
+        .filter_map(|it| task(state, it, has_healthy))
         .collect();
 
     tasks.sort_by_key(|it| (it.slot, it.id));
     tasks
 }
 
-fn task(state: &State, task: &Task) -> Option<MappedTask> {
-    let node = task.placement.node()?;
-    let runs = task.status.state == TaskState::Running && task.desired == DesiredState::Running;
+/// An unhealthy task gets connections only while no healthy one can take them.
+fn task(state: &State, task: &Task, has_healthy: bool) -> Option<MappedTask> {
     Some(MappedTask {
         id: task.id,
         slot: task.slot,
-        node,
-        serves: runs && state.is_up(node),
+        node: task.placement.node()?,
+        serves: can_serve(state, task) && (task.is_healthy() || !has_healthy),
         addresses: task.addresses.clone(),
     })
+}
+
+fn can_serve(state: &State, task: &Task) -> bool {
+    let runs = task.status.state == TaskState::Running && task.desired == DesiredState::Running;
+    runs && task.placement.node().is_some_and(|it| state.is_up(it))
 }
 
 /// Returns the endpoints on all networks of the current spec. During an update, it includes those

@@ -4,9 +4,10 @@
 
 use super::{Leader, SessionId};
 use crate::planner::draft::Draft;
+use crate::state::State;
 use crate::state::outcome::Event;
 use common::node::{DownReason, Node, NodeDescription, NodeKind, NodeState};
-use common::task::{Observation, TaskState};
+use common::task::{Observation, Task, TaskState};
 use common::time::backoff::doubled;
 use common::{NodeId, Stamp, TaskId, Timestamp};
 use std::collections::BTreeMap;
@@ -63,12 +64,12 @@ impl PendingReports {
     }
 
     /// Keeps the later observation. States only advance, so that is the greater state, whatever
-    /// order the reports arrive in.
+    /// order the reports arrive in. Within one state, the last report has the task's health.
     pub(super) fn observe(&mut self, task: TaskId, node: NodeId, observed: Observation) {
         if self
             .observed
             .get(&task)
-            .is_none_or(|(_, known)| known.state < observed.state)
+            .is_none_or(|(_, known)| known.state <= observed.state)
         {
             self.observed.insert(task, (node, observed));
         }
@@ -138,7 +139,11 @@ impl Leader {
             // Agents report all tasks to a new leader, including those whose state is stored.
             if observed.state == known.status.state {
                 self.reported.forget_stored(known);
-                continue;
+
+                // Even the stored health can be news: the opposite may be on its way into the log.
+                if !may_change_health(&self.state, known) {
+                    continue;
+                }
             }
 
             // The planner may start a task that has become ready, and records an image's volumes.
@@ -155,6 +160,13 @@ impl Leader {
 
         self.sessions.received(session, number);
     }
+}
+
+/// Whether the task can go back and forth between healthy and unhealthy.
+fn may_change_health(state: &State, task: &Task) -> bool {
+    let service = state.service(task.service);
+    let is_kept = service.is_some_and(|it| it.spec.keeps_unhealthy_task());
+    task.is_unhealthy() || task.is_healthy() && is_kept
 }
 
 /// Returns whether the node has the reported state already. An orderly shutdown replaces another

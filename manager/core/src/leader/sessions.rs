@@ -482,7 +482,7 @@ impl Sessions {
             let task = DirtyTask::new(task, state.task(task));
             self.changed.entry(node).or_default().push(task);
         } else if let Event::ServiceChanged(service) = event {
-            for (node, task) in assignments::with_image_volumes(state, service) {
+            for (node, task) in assignments::following_service(state, service) {
                 self.changed.entry(node).or_default().push(task);
             }
         } else if matches!(event, Event::VolumesChanged | Event::Resync) {

@@ -116,7 +116,7 @@ fn unmet(draft: &Draft<'_>, dependency: &Dependency) -> Option<String> {
             // A stack may be started again before its last service has stopped.
             tasks.any(|it| has_run(it) || runs(it) || it.status.state == TaskState::Complete)
         }
-        DependencyCondition::Healthy => tasks.any(runs),
+        DependencyCondition::Healthy => tasks.any(|it| it.is_live() && it.is_healthy()),
         DependencyCondition::CompletedSuccessfully => {
             let done = tasks.filter(|it| it.status.state == TaskState::Complete);
             let done: BTreeSet<Slot> = done.map(|it| it.slot).collect();

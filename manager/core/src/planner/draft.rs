@@ -268,7 +268,7 @@ impl<'a> Draft<'a> {
         self.changed(task).planned = None;
     }
 
-    /// Applies an agent's report, if the task is assigned to that node and the state is newer.
+    /// Applies an agent's report, if the task is assigned to that node and the report has news.
     pub fn observe(&mut self, id: TaskId, node: NodeId, report: &Observation) -> ObservationResult {
         let Some(task) = self.task(id) else {
             return ObservationResult::Unknown;
@@ -276,7 +276,7 @@ impl<'a> Draft<'a> {
         if task.placement != Placement::OnNode(node) {
             return ObservationResult::Unknown;
         }
-        if task.check_transition(report.state).is_err() {
+        if task.check_report(report).is_err() {
             return ObservationResult::Stale;
         }
 
@@ -481,7 +481,7 @@ fn push_task_changes(old: &Task, new: &Task, changes: &mut Vec<Change>) {
         && let Some(node) = new.placement.node()
     {
         changes.push(Change::PlaceTask { task, node });
-    } else if old.status.state != new.status.state {
+    } else if old.status.state != new.status.state || old.status.failure != new.status.failure {
         changes.push(state_change(new));
     }
 

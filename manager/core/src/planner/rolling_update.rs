@@ -225,6 +225,11 @@ impl SlotReconciler<'_, '_> {
             };
         }
 
+        // Beside the old task, an unhealthy one is of no use.
+        if new.is_unhealthy && old.is_some() {
+            self.draft.raise_desired(new.id, DesiredState::Shutdown);
+            return Stage::Failed;
+        }
         if let Some(old) = old {
             self.draft.raise_desired(old.id, DesiredState::Shutdown);
         }

@@ -63,13 +63,14 @@ pub(crate) fn last_progress_at(
     ran.unwrap_or_default().max(update.since.at) + policy(service).delay
 }
 
-/// Returns the failure of a task if it counts against the current update: a new task has ended by
-/// itself within the monitoring period.
+/// Returns the failure of a task if it counts against the current update: within the monitoring
+/// period, a new task has ended by itself or has become unhealthy.
 pub(crate) fn update_failure(service: &Service, task: &Task) -> Option<FailedTask> {
     let update = service.update.as_ref()?;
     let is_of_update = task.template == service.template && task.created.at >= update.started.at;
-    let ended_by_itself = task.desired <= DesiredState::Running && task.status.state.is_terminal();
-    if !is_of_update || !ended_by_itself || !is_caused_by_task(service, task) {
+    let has_failed = task.status.state.is_terminal() || task.is_unhealthy();
+    let was_wanted = task.desired <= DesiredState::Running;
+    if !is_of_update || !has_failed || !was_wanted || !is_caused_by_task(service, task) {
         return None;
     }
 

@@ -372,10 +372,11 @@ fn check_allowed_sources(port: &Port) -> Checked {
 
 /// A fixed address requires a service with a single task.
 fn check_addresses(spec: &ServiceSpec) -> Checked {
-    let is_single = !spec.mode.is_per_node() && spec.mode.slot_count() <= 1 && !spec.scales_out();
     let fixed = |it: &Attachment| it.ipv4_address.or(it.ipv6_address);
 
-    if !is_single && let Some(address) = spec.task.networks.values().find_map(fixed) {
+    if !spec.is_single()
+        && let Some(address) = spec.task.networks.values().find_map(fixed)
+    {
         return Err(SpecError::SharedFixedAddress(address));
     }
     Ok(())

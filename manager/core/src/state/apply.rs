@@ -379,12 +379,13 @@ impl State {
         if task.placement != Placement::OnNode(node) {
             return Err(Conflict::TaskNotOnNode(node));
         }
-        task.check_transition(*state)?;
+        task.check_report(observed)?;
 
+        let is_new_state = *state != task.status.state;
         set_state(&mut task, *state, failure.clone(), self.clock());
         let event = self.save_task(task.clone());
 
-        if matches!(state, TaskState::Running | TaskState::Complete) {
+        if is_new_state && matches!(state, TaskState::Running | TaskState::Complete) {
             self.record_start(&task, node);
         } else if *state == TaskState::Rejected {
             self.record_rejection(&task, node);
@@ -453,6 +454,6 @@ pub(crate) fn set_state(task: &mut Task, state: TaskState, failure: Option<Failu
         failure,
     };
     if state == TaskState::Running {
-        task.ran = Some(since.at);
+        task.ran.get_or_insert(since.at);
     }
 }

@@ -38,6 +38,8 @@ pub struct ReplacedProject {
     pub containers: Vec<ReplacedContainer>,
     /// The data that the tasks continue with.
     pub volumes: BTreeSet<VolumeName>,
+    /// The services that have failed their health check under Compose too.
+    pub unhealthy: BTreeSet<Name>,
 }
 
 /// How far a takeover is, or how far it was undone.

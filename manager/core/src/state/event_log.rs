@@ -25,7 +25,7 @@ use common::node::{Availability, NodeSpec, NodeState, Role};
 use common::service::Service;
 use common::service::update::{UpdateFailure, UpdateState};
 use common::service::{Mode, ServiceSpec};
-use common::task::Failure;
+use common::task::{Observation, TaskState};
 use common::time::calendar::rfc3339;
 use common::volume::VolumeName;
 use common::volume::replication::RestoreSource;
@@ -276,7 +276,7 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
             task,
             node,
             observed,
-        } => of_failure(state, *task, *node, observed.failure.as_ref()?)?,
+        } => of_failure(state, *task, *node, observed)?,
         Change::DescribeNode { .. }
         | Change::DropService { .. }
         | Change::CreateTask(_)
@@ -701,7 +701,10 @@ fn of_alert(change: &AlertChange) -> Option<Entry> {
     })
 }
 
-fn of_failure(state: &State, task: TaskId, node: NodeId, failure: &Failure) -> Option<Entry> {
+fn of_failure(state: &State, task: TaskId, node: NodeId, observed: &Observation) -> Option<Entry> {
+    let failure = observed.failure.as_ref()?;
+    let keeps_running = observed.state == TaskState::Running;
+
     let task = state.task(task)?;
     // The exit code of a task that was stopped is no failure.
     if !task.is_live() {
@@ -711,9 +714,10 @@ fn of_failure(state: &State, task: TaskId, node: NodeId, failure: &Failure) -> O
     let name = lookup::slot_name(state, task);
     let node = lookup::node_name(state, node);
     let detail = format!("on {node}: {failure}");
+    let action = if keeps_running { "unhealthy" } else { "fail" };
     Some(Entry {
         node,
-        ..entry(ObjectKind::Task, "fail", name).with(detail)
+        ..entry(ObjectKind::Task, action, name).with(detail)
     })
 }
 

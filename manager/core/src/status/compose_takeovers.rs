@@ -1,6 +1,7 @@
 //! How far the takeover of a Compose project is, and whether its stack has started.
 
 use super::operations::Operation;
+use super::service::unhealthy_task;
 use super::{ClusterView, Goal, deployment};
 use crate::requests::stacks;
 use crate::state::compose_takeovers::{ComposeTakeover, TakeoverStep};
@@ -8,6 +9,7 @@ use crate::state::deployments::DeploymentStep;
 use crate::state::lookup;
 use common::Name;
 use common::service::Service;
+use common::stack::ServiceRevision;
 use common::status::Progress;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::task::{Task, TaskState};
@@ -39,7 +41,7 @@ pub(crate) fn start(view: ClusterView<'_>, stack: &Name, takeover: &ComposeTakeo
         let status = &task.status;
         status.state == TaskState::Running && view.now.at.since(status.since.at) < PROVEN_AFTER
     };
-    let activity = match deployment::rollout(view, revisions) {
+    let activity = match rollout(view, takeover, revisions) {
         Progress::Converged if tasks.any(|it| is_new(it)) => {
             "checking that the tasks keep running".to_owned()
         }
@@ -67,6 +69,27 @@ pub(crate) fn start(view: ClusterView<'_>, stack: &Name, takeover: &ComposeTakeo
         return failed(format!("the stack has not started in time: {activity}"));
     }
     waiting(activity)
+}
+
+/// Returns the progress of the rollout, in which no unhealthy task has failed yet: it may recover.
+/// One that was unhealthy under Compose too is as good as before.
+fn rollout(view: ClusterView<'_>, takeover: &ComposeTakeover, all: &[ServiceRevision]) -> Progress {
+    let mut others = Vec::new();
+    let mut awaited = None;
+
+    for revision in all {
+        let service = view.state.service(revision.service);
+        match service.filter(|it| unhealthy_task(view.state, it).is_some()) {
+            None => others.push(*revision),
+            Some(it) if takeover.project.unhealthy.contains(&it.spec.name) => {}
+            Some(it) => awaited = Some(&it.spec.name),
+        }
+    }
+
+    match (deployment::rollout(view, &others), awaited) {
+        (Progress::Converged, Some(service)) => waiting(format!("{service} is unhealthy")),
+        (progress, _) => progress,
+    }
 }
 
 /// Describes a service that does not run, and whose tasks have ended several times.

@@ -347,7 +347,9 @@ impl Examination<'_> {
     fn of_failure(&self, failed: &Task, failure: &Failure, is_converged: bool) -> Problem {
         let remedies = self.remedies.of_failure(failed, failure);
 
-        let problem = if !is_converged {
+        let problem = if failed.is_live() {
+            self.problem("unhealthy, but still running", remedies)
+        } else if !is_converged {
             self.problem("failed", remedies)
         } else if failure.is_missing_image() {
             // A crash can happen again, but a task that runs has its image.

@@ -180,6 +180,7 @@ fn of_service(service: &Service) -> Vec<Expectation<'_>> {
         depends_on: _,
         autoscale: _,
         no_rebalance: _,
+        on_unhealthy: _,
         // These are names and settings.
         name: _,
         labels: _,

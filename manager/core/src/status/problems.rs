@@ -2,6 +2,7 @@
 
 use super::diagnosis::remedy;
 use super::operations::{Operation, progress_of_service};
+use super::service::unhealthy_task;
 use super::{ClusterView, Goal, causes, expectations, network, rebalancing, replications};
 use crate::planner::crash_loop;
 use crate::planner::pending_reason::PendingReason;
@@ -457,6 +458,11 @@ pub(super) fn of_progress(
         (ProblemKind::UpdateFailed, summary)
     } else if has_failed && is_job {
         (ProblemKind::JobFailed, format!("job {name} has failed"))
+    } else if has_failed && unhealthy_task(view.state, service).is_some() {
+        (
+            ProblemKind::Unhealthy,
+            format!("service {name} is unhealthy"),
+        )
     } else if is_in_crash_loop(view, service) {
         let summary = format!("service {name} keeps failing, and {tasks}");
         (ProblemKind::CrashLoop, summary)

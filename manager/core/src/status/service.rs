@@ -41,7 +41,7 @@ enum SlotState {
     /// The task has run for less than [`STABLE_AFTER`].
     JustStarted,
     Progressing,
-    /// The task has ended, and the restart policy does not replace it.
+    /// The task has ended or is unhealthy, and is not replaced.
     Failed,
 }
 
@@ -243,6 +243,10 @@ fn slot_state(
     let (observed, since) = observed(view, task);
     let may_complete = is_job || service.spec.task.restart.condition != RestartCondition::Any;
     if observed.state == TaskState::Running && !is_job && view.is_on_up_node(task) {
+        if observed.failure.is_some() {
+            return SlotState::Failed;
+        }
+
         let is_stable = view.now.at.since(since.at) >= STABLE_AFTER;
         return if is_stable {
             SlotState::Converged
@@ -361,8 +365,18 @@ fn failed_task(view: ClusterView<'_>, task: &Task) -> Progress {
         &task.remark
     };
 
-    let reason = format!("{} failed and is not restarted: {why}", task.name());
+    let reason = if task.state == TaskState::Running {
+        format!("{} keeps running, but {why}", task.name())
+    } else {
+        format!("{} failed and is not restarted: {why}", task.name())
+    };
     Progress::Failed { reason, exit_code }
+}
+
+/// Returns a task that keeps running although it fails its health check.
+pub(super) fn unhealthy_task<'a>(state: &'a State, service: &Service) -> Option<&'a Task> {
+    let mut tasks = state.tasks_of(service.id).map(|it| &**it);
+    tasks.find(|it| it.is_live() && it.is_unhealthy())
 }
 
 /// Explains an update or a rollback that was paused after a failure.
@@ -395,6 +409,16 @@ pub(super) fn paused_update(state: &State, service: &Service) -> Option<PausedUp
     let update = service.update.as_ref().filter(|it| it.state.is_paused())?;
     let reason = update.trouble.as_ref()?;
     let name = &service.spec.name;
+
+    if unhealthy_task(state, service).is_some_and(|it| it.template == service.template) {
+        return Some(PausedUpdate {
+            cause: format!(
+                "update paused: {reason}. The task keeps running, and the update completes if it \
+                 becomes healthy"
+            ),
+            advice: format!("`skep logs -f {name}` shows what it's doing"),
+        });
+    }
 
     if update.state.is_rollback() {
         Some(PausedUpdate {

@@ -41,6 +41,7 @@ mod spare_copies;
 mod status;
 mod thefts;
 mod unexpected_changes;
+mod unhealthy;
 mod update;
 mod volumes;
 mod world;

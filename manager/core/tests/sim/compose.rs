@@ -83,6 +83,7 @@ impl World {
             service: writer.compose_service.clone().expect("it is from Compose"),
             image: writer.image.parse().ok(),
             is_running,
+            is_unhealthy: false,
             restart_policy: if is_running { "always" } else { "no" }.to_owned(),
             data: vec![ComposeData {
                 source,

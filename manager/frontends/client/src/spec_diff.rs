@@ -25,6 +25,7 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("mode.ReplicatedJob.completions", "deploy.replicas"),
     ("mode", "deploy.mode"),
     ("no_rebalance", "x-no-rebalance"),
+    ("on_unhealthy", "x-on-unhealthy"),
     (
         "rollback.failure_ratio_max",
         "deploy.rollback_config.max_failure_ratio",
@@ -122,6 +123,7 @@ const REFERENCE_LISTS: [&str; 5] = [
 const KEYWORD_FIELDS: &[(&str, &str)] = &[
     ("domains[", ".protocol"),
     ("domains[", ".tls"),
+    ("on_unhealthy", ""),
     ("ports[", ".mode"),
     ("ports[", ".protocol"),
     ("rollback.", ""),

@@ -13,7 +13,7 @@ use common::secret::Secret;
 use common::service::autoscaling::Autoscale;
 use common::service::schedule::Schedule;
 use common::service::update::UpdatePolicy;
-use common::service::{DependencyCondition, Mode, TaskSpec};
+use common::service::{DependencyCondition, Mode, OnUnhealthy, TaskSpec};
 use common::volume::VolumePolicy;
 use common::volume::standby::StandbyPolicy;
 use std::collections::BTreeMap;
@@ -134,6 +134,7 @@ pub struct Service {
     pub rollback: UpdatePolicy,
     /// The value of `x-at-most-one`. `None` means the default, which depends on the mounts.
     pub at_most_one: Option<bool>,
+    pub on_unhealthy: OnUnhealthy,
     pub domains: Vec<Route>,
     /// With `x-no-rebalance`, tasks do not move to nodes that return or join.
     pub no_rebalance: bool,

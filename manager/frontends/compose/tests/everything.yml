@@ -264,6 +264,7 @@ services:
         auth:
           forward: db:9091/check
     x-no-rebalance: true
+    x-on-unhealthy: replace
     x-scale:
       min: 2
       max: 6

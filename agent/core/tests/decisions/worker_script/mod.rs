@@ -161,6 +161,13 @@ fn assigned(text: &str) -> Assignment {
         };
     }
 
+    if let Some(text) = text.strip_suffix("+keep") {
+        return Assignment {
+            keeps_unhealthy: true,
+            ..assigned(text)
+        };
+    }
+
     let (name, desired) = text.split_once('=').unwrap();
     let (desired, at_most_one) = desired
         .strip_suffix("-once")
@@ -204,6 +211,7 @@ pub(crate) fn assignment(task: TaskId, desired: DesiredState) -> Assignment {
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
+        keeps_unhealthy: false,
         image_volumes: [].into(),
         required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),

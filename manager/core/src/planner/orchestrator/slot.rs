@@ -35,6 +35,7 @@ pub(crate) struct LiveTask {
     pub(crate) desired: DesiredState,
     pub(crate) created: Timestamp,
     pub(crate) ran: Option<Timestamp>,
+    pub(crate) is_unhealthy: bool,
     /// The task satisfies the service's current spec, so an update need not replace it.
     pub(crate) is_current: bool,
 }
@@ -86,6 +87,7 @@ fn view(draft: &Draft<'_>, check: &mut UpToDateCheck<'_>, tasks: &[&Task]) -> Sl
             desired: task.desired,
             created: task.created.at,
             ran: task.ran,
+            is_unhealthy: task.is_unhealthy(),
             is_current: check.is_current(draft, task),
         });
     }

@@ -6,7 +6,7 @@ use crate::planner::draft::Draft;
 use crate::state::primaries;
 use crate::state::volume_groups::VolumeGroup;
 use common::ServiceId;
-use common::task::{DesiredState, TaskState};
+use common::task::DesiredState;
 use common::volume::VolumeName;
 use common::volume::primary_report::DiskFailure;
 
@@ -43,11 +43,11 @@ pub(crate) fn of_group<'a>(draft: &Draft<'_>, group: &'a VolumeGroup) -> Option<
     let is_affected = group
         .services
         .iter()
-        .any(|it| lacks_running_task(draft, *it));
+        .any(|it| lacks_healthy_task(draft, *it));
     is_affected.then_some(FailedDisk::OfSystem(failure))
 }
 
-fn lacks_running_task(draft: &Draft<'_>, service: ServiceId) -> bool {
+fn lacks_healthy_task(draft: &Draft<'_>, service: ServiceId) -> bool {
     let is_job = draft
         .service(service)
         .is_none_or(|it| it.spec.mode.is_job());
@@ -57,5 +57,5 @@ fn lacks_running_task(draft: &Draft<'_>, service: ServiceId) -> bool {
             .filter(|it| it.desired <= DesiredState::Running)
     };
 
-    !is_job && wanted().next().is_some() && wanted().all(|it| it.status.state != TaskState::Running)
+    !is_job && wanted().next().is_some() && wanted().all(|it| !it.is_healthy())
 }

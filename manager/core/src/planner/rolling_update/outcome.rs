@@ -10,7 +10,7 @@ use crate::planner::update_policy::{FailedTask, last_progress_at, policy};
 use crate::state::change::Change;
 use common::service::Service;
 use common::service::update::{FailureAction, Update, UpdateFailure, UpdateState};
-use common::task::{Slot, TaskState};
+use common::task::{Failure, Slot, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,6 +39,9 @@ pub(super) fn on_failures(
         return RolloutDecision::Continue;
     };
     if update.state.is_paused() {
+        if has_recovered(update, slots) {
+            set_state(draft, service, update.state.resumed(), None);
+        }
         return RolloutDecision::Hold;
     }
     if !update.state.is_under_way() {
@@ -64,6 +67,21 @@ pub(super) fn on_failures(
             .and_then(|it| it.status.failure.clone()),
     };
     fail(draft, service, update, trouble)
+}
+
+/// Whether the update was paused for an unhealthy task, which has kept running and is healthy now.
+fn has_recovered(update: &Update, slots: &BTreeMap<Slot, SlotView>) -> bool {
+    let was_unhealthy = matches!(
+        update.trouble,
+        Some(UpdateFailure::TasksFailed {
+            failure: Some(Failure::Unhealthy { .. }),
+            ..
+        })
+    );
+    let works = |it: &LiveTask| it.is_current && it.state == TaskState::Running && !it.is_unhealthy;
+    let is_updated = |slot: &SlotView| slot.failed.is_none() && slot.live.iter().any(works);
+
+    was_unhealthy && !slots.is_empty() && slots.values().all(is_updated)
 }
 
 /// Applies the policy's failure action to the update.

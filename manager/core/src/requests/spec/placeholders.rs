@@ -28,6 +28,7 @@ pub(super) fn sample(spec: &ServiceSpec) -> Result<Arc<TaskSpec>, PlaceholderErr
         target_ports: Vec::new(),
         was_running: false,
         is_job: false,
+        keeps_unhealthy: false,
         image_volumes: [].into(),
         required_volumes: Default::default(),
         volume_instances: BTreeMap::new(),

@@ -39,6 +39,8 @@ pub struct TakeoverPlan {
     replaced: Vec<ReplacedContainer>,
     /// The anonymous volumes that the services continue with.
     adopted: Vec<AdoptedVolume>,
+    /// The services whose containers are unhealthy.
+    unhealthy: BTreeSet<Name>,
     /// What happens to the containers. The user must confirm it.
     pub description: Vec<String>,
     /// The images and data that the services continue with.
@@ -99,6 +101,7 @@ impl TakeoverPlan {
             project,
             replaced: Vec::new(),
             adopted: Vec::new(),
+            unhealthy: BTreeSet::new(),
             description: vec![heading],
             details: Vec::new(),
         };
@@ -192,6 +195,7 @@ impl TakeoverPlan {
                 node: self.node,
                 containers: self.replaced.clone(),
                 volumes,
+                unhealthy: self.unhealthy.clone(),
             }),
         });
         Ok(changes)
@@ -237,6 +241,9 @@ impl TakeoverPlan {
             restart_policy: container.restart_policy.clone(),
             level,
         });
+        if container.is_unhealthy {
+            self.unhealthy.insert(service.name.clone());
+        }
 
         let mut remarks = Vec::from_iter(keep_image(container, service)?);
         for data in &container.data {

@@ -223,7 +223,8 @@ impl State {
 
         update.state = state;
         update.since = self.clock();
-        if trouble.is_some() {
+        // A rollback keeps the failure that has caused it.
+        if trouble.is_some() || state == UpdateState::Updating {
             update.trouble = trouble.cloned();
         }
 

@@ -8,6 +8,7 @@ use crate::state::deployments::{DeploymentStep, StopReason};
 use crate::state::primaries::{self, TaskVolume, Tie};
 use crate::state::volume_groups;
 use crate::status::service::rollback_with_data;
+use crate::status::service::unhealthy_task;
 use crate::status::snapshots;
 use crate::status::{ClusterView, data};
 use common::container::{ImageShare, MountSource};
@@ -329,8 +330,13 @@ impl Remedies<'_> {
     }
 
     pub(super) fn of_paused_update(&self) -> Vec<Remedy> {
-        self.rollback_with_data("bring back the version and its data")
+        // It may be in the middle of a migration.
+        let unhealthy = unhealthy_task(self.view.state, self.service);
+
+        unhealthy
+            .map(|_| self.logs())
             .into_iter()
+            .chain(self.rollback_with_data("bring back the version and its data"))
             .chain(self.rollback())
             .chain([self.restart("try again")])
             .collect()

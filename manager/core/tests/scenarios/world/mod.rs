@@ -13,6 +13,7 @@
 //!             deadline=10m update-delay=1s needs=db:healthy,migrate:complete,cache? at-most-one
 //!             port=80 volume=data:strict,/srv/db:ro device=/dev/ttyUSB0 share=only
 //!             no-backup=data scratch=web-anonymous-data1 strict=data shared=/mnt/nas
+//!             keep-unhealthy
 //! job sweep completions=3 at-a-time=2 | global
 //! update web image=web:2 reserve=1m constraint=…
 //! rollback web 1           without a number: to the previous version
@@ -24,7 +25,7 @@
 //! remove-volume data       from all nodes
 //! forget-volume data       the same with --force
 //! web.1 running            the node reports a task state; also: ready, complete, shutdown, failed,
-//!                          no-image, no-registry, no-copy, rebooted
+//!                          no-image, no-registry, no-copy, rebooted, unhealthy
 //! settle                   plans and agents alternate until nothing changes any more
 //! advance 5s
 //! clock +1h                only the wall clock jumps; also: -1h
@@ -593,6 +594,7 @@ impl World {
             "complete" => exited(0),
             "shutdown" => Observation::of(TaskState::Shutdown),
             "failed" => exited(1),
+            "unhealthy" => Observation::failed(TaskState::Running, Failure::Unhealthy { detail }),
             "rebooted" => Observation::failed(TaskState::Failed, Failure::MachineRestarted),
             "no-image" => {
                 Observation::failed(TaskState::Rejected, Failure::NoSuchImage { image, detail })

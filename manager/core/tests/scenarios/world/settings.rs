@@ -21,6 +21,9 @@ const FIXED_RESTART_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
     let given = pairs(settings);
+    if given.contains_key("keep-unhealthy") {
+        spec.on_unhealthy = common::service::OnUnhealthy::Keep;
+    }
     let get = |key: &str| given.get(key).copied();
     let duration = |key: &str| get(key).map(|it| parse_duration(it).expect("a duration"));
     let number = |key: &str| get(key).map(|it| it.parse::<u32>().expect("a number"));

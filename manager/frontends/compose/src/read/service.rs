@@ -9,7 +9,7 @@ use common::container::{ContainerSpec, Device, HealthCheck, Logging, Probe, Prob
 
 use common::image::ImageRef;
 use common::network::EndpointMode;
-use common::service::DependencyCondition;
+use common::service::{DependencyCondition, OnUnhealthy};
 use std::path::PathBuf;
 
 pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
@@ -53,6 +53,9 @@ pub(super) fn service(name: &str, fields: &Fields<'_>) -> Option<Service> {
         update: deploy::update(&deploy.section("update_config")),
         rollback: deploy::update(&deploy.section("rollback_config")),
         at_most_one: fields.flag("x-at-most-one"),
+        on_unhealthy: fields
+            .choice("x-on-unhealthy", OnUnhealthy::VALUES)
+            .unwrap_or(OnUnhealthy::Keep),
         domains: domains::routes(fields),
         no_rebalance: fields.is_set("x-no-rebalance"),
         autoscale: fields

@@ -138,6 +138,7 @@ pub(super) static SERVICE: Object = Object {
             "expose label_file links network_mode tmpfs volumes_from",
             Value,
         ),
+        ("x-on-unhealthy", Value),
         ("x-at-most-one x-no-rebalance", Flag),
         ("x-domain", List(&DOMAIN)),
         ("x-scale", Mapping(&AUTOSCALE)),

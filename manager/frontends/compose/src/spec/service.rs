@@ -59,6 +59,7 @@ impl ServiceConverter<'_> {
             no_rebalance: given.no_rebalance,
             autoscale: given.autoscale.clone(),
             schedule: given.schedule.clone(),
+            on_unhealthy: given.on_unhealthy,
             ..ServiceSpec::new(name?, given.mode, task)
         };
 

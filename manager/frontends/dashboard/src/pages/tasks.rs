@@ -20,6 +20,7 @@ fn has_failed(task: &TaskView) -> bool {
 pub(super) fn tone(task: &TaskView) -> Tone {
     match task.state {
         _ if task.node_is_down && is_current(task) => Tone::Bad,
+        TaskState::Running if task.failure.is_some() => Tone::Bad,
         TaskState::Running if is_current(task) => Tone::Good,
         _ if has_failed(task) => Tone::Bad,
         _ if is_current(task) => Tone::Busy,

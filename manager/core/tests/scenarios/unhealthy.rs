@@ -1,0 +1,80 @@
+//! A single replica that fails its health check, and keeps running.
+
+use crate::world::{after, last_output};
+use expect_test::expect;
+use manager_core::leader::network_map::NetworkMapBuilder;
+
+/// The new task has just been started in place of the old one.
+fn stop_first_update(settings: &str) -> String {
+    format!(
+        "node a
+         service web replicas=1 keep-unhealthy {settings}
+         settle
+         update web image=web:2
+         plan
+         web.1 ready
+         plan
+         web.1 shutdown
+         plan"
+    )
+}
+
+#[test]
+fn it_is_reported_until_it_recovers() {
+    let unhealthy = "node a
+                     service web replicas=1 keep-unhealthy
+                     settle
+                     web.1 unhealthy
+                     advance 1h";
+
+    assert_eq!(last_output(&format!("{unhealthy}\n plan")), "");
+    expect![""].assert_eq(&last_output(&format!("{unhealthy}\n health")));
+    expect![""].assert_eq(&last_output(&format!(
+        "{unhealthy}\n web.1 running\n advance 1s\n status web"
+    )));
+}
+
+#[test]
+fn a_slow_migration_pauses_its_update_and_then_completes_it() {
+    let migrating = stop_first_update("") + "\n web.1 unhealthy\n plan\n advance 1h\n plan";
+    expect![""].assert_eq(&last_output(&format!("{migrating}\n status web")));
+
+    let migrated = format!("{migrating}\n web.1 running\n plan");
+    expect![""].assert_eq(&last_output(&migrated));
+}
+
+#[test]
+fn it_is_rolled_back_on_request() {
+    let scenario = stop_first_update("action=rollback") + "\n web.1 unhealthy\n plan";
+    expect![""].assert_eq(&last_output(&scenario));
+}
+
+#[test]
+fn it_never_replaces_a_task_that_still_runs() {
+    let scenario = "node a
+                    service web replicas=1 keep-unhealthy order=start-first port=80
+                    settle
+                    update web image=web:2
+                    plan
+                    web.1 ready
+                    plan
+                    web.1 unhealthy";
+
+    let map = NetworkMapBuilder::new(&after(scenario).state);
+    let tasks = map.map().services.values().flat_map(|it| &it.tasks);
+    assert_eq!(tasks.filter(|it| it.serves).count(), 1);
+
+    expect![""].assert_eq(&last_output(&format!("{scenario}\n plan")));
+}
+
+#[test]
+fn only_services_that_need_it_healthy_wait_for_it() {
+    let scenario = "node a
+                    service db replicas=1 keep-unhealthy
+                    service strict replicas=1 needs=db:healthy
+                    service relaxed replicas=1 needs=db
+                    plan
+                    db.1 unhealthy
+                    plan";
+    expect![""].assert_eq(&last_output(scenario));
+}
