@@ -187,7 +187,7 @@ pub enum OperationFailure {
     NetworksPending { detail: String },
     /// The container was not started, and the start is repeated. See [`crate::start_check`].
     #[error("{detail}")]
-    OtherWriter { detail: String },
+    OtherContainer { detail: String },
     /// The creation is repeated once the assignment has these paths. See
     /// [`common::volume::anonymous`].
     #[error("waiting until the managers have recorded the volumes of its image")]

@@ -69,7 +69,7 @@ impl StartCheck {
                 let container = &writer.container;
                 let volume = VolumeName::new(&mount.source).describe();
                 let detail = format!("the container {container} writes to {volume}: {remedy}");
-                return Err(OperationFailure::OtherWriter { detail });
+                return Err(OperationFailure::OtherContainer { detail });
             }
         }
         Ok(())

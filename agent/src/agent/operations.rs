@@ -567,7 +567,7 @@ impl Executor {
         };
 
         let running = self.containers.running_writers(self.owner.node).await;
-        let running = running.map_err(|error| OperationFailure::OtherWriter {
+        let running = running.map_err(|error| OperationFailure::OtherContainer {
             detail: format!("cannot see what else writes to its data: {error}"),
         })?;
         check.check(&running)

@@ -600,7 +600,7 @@ impl Entry {
             // The engine was not called. A task without a lease starts with the next one.
             OperationFailure::NoLease | OperationFailure::Withdrawn => return None,
             OperationFailure::NetworksPending { detail } => return self.report_message(detail),
-            OperationFailure::OtherWriter { .. } | OperationFailure::DiskNotMounted { .. } => {
+            OperationFailure::OtherContainer { .. } | OperationFailure::DiskNotMounted { .. } => {
                 self.put_off = Some(failure.to_string());
                 self.awaits_listing = true;
                 return Some(Action::ListLater);
@@ -758,7 +758,7 @@ fn reason(failure: OperationFailure, assignment: &Assignment) -> Failure {
         | OperationFailure::NoLease
         | OperationFailure::Withdrawn
         | OperationFailure::NetworksPending { .. }
-        | OperationFailure::OtherWriter { .. }
+        | OperationFailure::OtherContainer { .. }
         | OperationFailure::UnrecordedVolumes { .. }
         | OperationFailure::DiskNotMounted { .. }
         | OperationFailure::NoSuchContainer => Failure::EngineRefused {
