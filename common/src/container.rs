@@ -47,6 +47,9 @@ pub struct ContainerSpec {
     /// Annotations for the OCI runtime.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
+    /// The name of the container from its start on, as with `container_name` in a Compose file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     #[serde(default)]
     pub hostname: Option<String>,
     #[serde(default)]
@@ -109,6 +112,7 @@ impl ContainerSpec {
             env: Vec::new(),
             labels: BTreeMap::new(),
             annotations: BTreeMap::new(),
+            name: None,
             hostname: None,
             domain_name: None,
             workdir: None,

@@ -2,6 +2,7 @@
 
 pub mod autoscaling;
 pub mod constraint;
+pub mod hostname;
 pub mod placeholder;
 pub mod rebalancing;
 pub mod schedule;
@@ -117,6 +118,11 @@ impl ServiceSpec {
     /// Whether the service never has more than one replica.
     pub fn is_single(&self) -> bool {
         !self.mode.is_per_node() && !self.has_several_replicas()
+    }
+
+    /// Whether only one of its containers runs at any time, so that it can have a name.
+    pub fn has_one_container(&self) -> bool {
+        self.has_single_replica() && !self.starts_first()
     }
 
     /// Whether a task keeps running when it fails its health check. One of several replicas never
@@ -353,6 +359,7 @@ impl TaskSpec {
     /// conflict with the service's own tasks, or attract their traffic.
     pub fn for_one_off(&self) -> TaskSpec {
         let mut task = self.clone();
+        task.container.name = None;
         task.host_ports = Vec::new();
         task.at_most_one = false;
         task.reservations = Resources::NONE;

@@ -64,6 +64,8 @@ pub struct TaskView {
     /// The version of the service from whose task spec the task was created.
     pub template: Version,
     pub image: String,
+    /// The `container_name` of its spec.
+    pub container_name: Option<String>,
     pub addresses: BTreeMap<NetworkId, IpAddr>,
     /// Ports that are published on the task's node only.
     pub host_ports: Vec<Port>,

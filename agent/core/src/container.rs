@@ -185,7 +185,8 @@ pub enum OperationFailure {
     /// Nothing was done yet, and the operation is repeated. The text says what the task waits for.
     #[error("{detail}")]
     NetworksPending { detail: String },
-    /// The container was not started, and the start is repeated. See [`crate::start_check`].
+    /// Another container has the task's name, or [writes to its data](crate::start_check). The
+    /// start is repeated.
     #[error("{detail}")]
     OtherContainer { detail: String },
     /// The creation is repeated once the assignment has these paths. See

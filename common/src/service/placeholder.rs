@@ -268,7 +268,7 @@ impl Assignment {
             Key::NodeArchitecture => context.platform.machine().to_owned(),
             Key::NodeOs => context.platform.os.clone(),
             Key::TaskId => self.task.to_string(),
-            Key::TaskName => self.container_name(),
+            Key::TaskName => self.task_name(),
             Key::TaskSlot => self.slot.to_string(),
         }
     }

@@ -25,7 +25,9 @@ pub struct ComposeProject {
 /// A container of a Docker Compose project.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ComposeContainer {
+    pub id: String,
     pub name: String,
+    pub hostname: String,
     /// The name in the Compose file.
     pub service: String,
     /// The version that it runs. A pull may have moved the tag since.
@@ -52,6 +54,8 @@ pub struct ComposeData {
 /// A container that a takeover stops, with all that is needed to run it again as before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplacedContainer {
+    pub id: String,
+    /// The name that it had before the takeover.
     pub name: String,
     pub was_running: bool,
     pub restart_policy: String,
@@ -70,4 +74,22 @@ impl ComposeContainer {
     pub fn is_retired(&self) -> bool {
         !self.is_running && self.restart_policy == RESTART_NEVER
     }
+
+    /// Whether it has the name that a takeover gives.
+    pub fn was_replaced(&self) -> bool {
+        self.name.ends_with(&replaced_suffix(&self.id))
+    }
+}
+
+impl ReplacedContainer {
+    /// Returns its name after the takeover. Its own name may belong to a task then, and a habitual
+    /// `docker restart NAME` must not start a second server on the same files.
+    pub fn replaced_name(&self) -> String {
+        let suffix = replaced_suffix(&self.id);
+        format!("{}{suffix}", self.name.trim_suffix(&suffix))
+    }
+}
+
+fn replaced_suffix(id: &str) -> String {
+    format!("-replaced-{id:.6}")
 }

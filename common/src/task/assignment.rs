@@ -94,13 +94,19 @@ impl Assignment {
         format!("{}.{}", self.service_name, self.slot)
     }
 
-    /// Returns the name of the task's container: `SERVICE.SLOT.TASK`.
+    /// Returns `SERVICE.SLOT.TASK`, the name with which the task's container is created.
+    pub fn task_name(&self) -> String {
+        task_name(&self.service_name, self.slot, self.task)
+    }
+
+    /// Returns the name that the task's container has while it runs.
     pub fn container_name(&self) -> String {
-        container_name(&self.service_name, self.slot, self.task)
+        let given = self.spec.container.name.clone();
+        given.unwrap_or_else(|| self.task_name())
     }
 }
 
-pub fn container_name(service: &str, slot: Slot, task: TaskId) -> String {
+pub fn task_name(service: &str, slot: Slot, task: TaskId) -> String {
     format!("{service}.{slot}.{task}")
 }
 

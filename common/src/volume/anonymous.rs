@@ -177,6 +177,11 @@ impl ServiceSpec {
                 .name_anonymous_volumes(self.name.as_str(), image_volumes);
         }
 
+        // Lock files name a host. With the same name, the job would take the task's for stale.
+        if self.has_automatic_hostname() {
+            task.container.hostname = None;
+        }
+
         // The job is a single task, but must not pin data of which each node has its own.
         for (source, _) in self.ties().filter(|(_, tie)| *tie == Tie::EachNode) {
             task.volume_policies

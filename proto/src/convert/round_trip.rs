@@ -412,6 +412,7 @@ const STATES: [TaskState; 13] = [
 #[test]
 fn tasks() {
     let task = |slot, node, state, failure| TaskView {
+        container_name: Some("web".to_owned()),
         id: TaskId(1),
         lacks_image: true,
         template: Version(7),

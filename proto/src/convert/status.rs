@@ -27,7 +27,7 @@ enums! {
 messages! {
     "task": v1::TaskView = TaskView {
         id service service_name slot image host_ports node node_name desired is_job state since
-        created failure remark lacks_image primary template addresses,
+        created failure remark lacks_image primary template addresses container_name,
         node_is_down = node_down
     }
 }

@@ -290,7 +290,7 @@ impl NameIndex {
     }
 
     /// Translates the name that Docker Compose gives to a container: `shop-web-2` and the older
-    /// `shop_web_2` are `shop_web.2`.
+    /// `shop_web_2` are `shop_web.2`. So is its default host name, `web-2`.
     ///
     /// The only replica becomes `shop_web`. Programs such as nginx look a name up once, and only
     /// the service's address outlasts a restart.
@@ -304,7 +304,12 @@ impl NameIndex {
         let found = candidates.find_map(|it| {
             self.services(client, &it)?;
             self.full_names.get(&it)
-        })?;
+        });
+
+        let by_short_name = |it: &str| self.services(client, it)?.services.first();
+        let found = found
+            .or_else(|| by_short_name(prefix))
+            .or_else(|| by_short_name(&prefix.replace('-', "_")))?;
 
         let IndexedService { service, name, .. } = &self.services[*found];
         if slot == 1 && service.tasks.iter().all(|it| it.slot == Slot::Replica(1)) {

@@ -1,6 +1,7 @@
 //! Finds the containers of `docker compose`, stops them for a takeover, and starts them again.
 
 use super::convert::TASK_LABEL;
+use super::names::{self, NameError};
 use super::volume_files::name_of;
 use super::{Docker, allow_missing, health_checks};
 use crate::engine::mount_namespace::prefer_host_namespace;
@@ -60,6 +61,7 @@ impl Docker {
             let project = projects.entry(label(PROJECT_LABEL)).or_insert_with(new);
 
             project.containers.push(ComposeContainer {
+                id: summary.id.clone().unwrap_or_default(),
                 name: name_of(&summary).to_owned(),
                 service: label(SERVICE_LABEL),
                 is_running: is_running(&summary),
@@ -85,13 +87,13 @@ impl Docker {
         Ok(Some(project))
     }
 
-    /// Stops the containers for good. They must be sorted by level. It can be repeated.
+    /// Stops the containers for good, and renames them. They must be sorted by level. It can be repeated.
     pub(crate) async fn stop_replaced(&self, containers: &[ReplacedContainer]) -> EngineResult {
         let client = self.client().await?;
         Box::pin(self.protect_volumes_in_use()).await?;
 
         for container in containers {
-            let update = client.update_container(&container.name, with_policy(RESTART_NEVER));
+            let update = client.update_container(&container.id, with_policy(RESTART_NEVER));
             self.quickly(Box::pin(async { allow_missing(update.await) }))
                 .await?;
         }
@@ -100,14 +102,32 @@ impl Docker {
         for level in containers.chunk_by(|a, b| a.level == b.level).rev() {
             let stops = level.iter().map(|it| {
                 tracing::info!(container = %it.name, "stopping a container of Docker Compose");
-                client.stop_container(&it.name, None::<StopContainerOptions>)
+                client.stop_container(&it.id, None::<StopContainerOptions>)
             });
 
             for result in join_all(stops).await {
                 allow_missing(result).map_err(|it| self.error(it))?;
             }
         }
+
+        for container in containers {
+            self.rename(container, &container.replaced_name()).await?;
+        }
         Ok(())
+    }
+
+    /// A container that a user has removed needs no name.
+    async fn rename(&self, container: &ReplacedContainer, name: &str) -> EngineResult {
+        let client = self.client().await?;
+
+        match Box::pin(names::give_name(&client, &container.id, name)).await {
+            Err(NameError::Engine(error)) => {
+                allow_missing::<()>(Err(error)).map_err(|it| self.error(it))
+            }
+            result => result.map_err(|error| EngineError::Refused {
+                detail: error.to_string(),
+            }),
+        }
     }
 
     /// Undoes [`Docker::stop_replaced`]. It can be repeated.
@@ -134,14 +154,15 @@ impl Docker {
 
     async fn restore(&self, container: &ReplacedContainer) -> EngineResult {
         let client = self.client().await?;
-        let name = &container.name;
+        let id = &container.id;
+        self.rename(container, &container.name).await?;
 
-        let update = client.update_container(name, with_policy(&container.restart_policy));
+        let update = client.update_container(id, with_policy(&container.restart_policy));
         self.quickly(Box::pin(async { allow_missing(update.await) }))
             .await?;
 
         if container.was_running {
-            let start = client.start_container(name, None::<StartContainerOptions>);
+            let start = client.start_container(id, None::<StartContainerOptions>);
             start.await.map_err(|it| self.error(it))?;
         }
         Ok(())
@@ -163,7 +184,7 @@ impl Docker {
 
     async fn add_details(&self, container: &mut ComposeContainer) -> EngineResult {
         let client = self.client().await?;
-        let inspection = Box::pin(health_checks::inspect(&client, &container.name));
+        let inspection = Box::pin(health_checks::inspect(&client, &container.id));
         let inspected = self.quickly(inspection).await?;
 
         let health = inspected.state.and_then(|it| it.health?.status);
@@ -172,7 +193,10 @@ impl Docker {
         let policy = inspected.host_config.and_then(|it| it.restart_policy);
         container.restart_policy = describe_policy(&policy.unwrap_or_default());
 
-        let image_name = inspected.config.and_then(|it| it.image?.parse().ok());
+        let config = inspected.config.unwrap_or_default();
+        container.hostname = config.hostname.unwrap_or_default();
+
+        let image_name = config.image.and_then(|it| it.parse().ok());
         if let (Some(name), Some(id)) = (image_name, inspected.image) {
             container.image = self.version_of(name, &id).await?;
         }

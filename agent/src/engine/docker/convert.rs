@@ -14,6 +14,9 @@ use common::TaskId;
 use std::collections::HashMap;
 
 pub(super) const TASK_LABEL: &str = "skep.task.id";
+pub(super) const TASK_NAME_LABEL: &str = "skep.task.name";
+/// The name that the container has while it runs.
+pub(super) const CONTAINER_NAME_LABEL: &str = "skep.container.name";
 pub(super) const NODE_LABEL: &str = "skep.node.id";
 pub(super) const SERVICE_NAME_LABEL: &str = "skep.service.name";
 const CLUSTER_LABEL: &str = "skep.cluster.id";
@@ -42,7 +45,7 @@ pub(super) fn owner_filter(owner: Owner) -> Vec<String> {
 
 /// Converts a listed container if it belongs to a task. The label is not sufficient: an image that
 /// a user commits from such a container passes its labels on to others. The container's name is
-/// unique, so it must contain the task ID, too.
+/// unique, so it must be one of the task's too.
 pub(super) fn listed_container(summary: &ContainerSummary) -> Option<ListedContainer> {
     let labels = summary.labels.as_ref()?;
     let names = summary.names.as_deref().unwrap_or_default();
@@ -72,7 +75,12 @@ pub(super) fn task_of<'a>(
     mut names: impl Iterator<Item = &'a str>,
 ) -> Option<TaskId> {
     let task = labels.get(TASK_LABEL)?;
-    let is_its_name = |name: &str| name.rsplit_once('.').is_some_and(|(_, end)| end == task);
+    let given_name = labels.get(CONTAINER_NAME_LABEL).map(String::as_str);
+
+    let is_its_name = |name: &str| {
+        let has_task_id = name.rsplit_once('.').is_some_and(|(_, end)| end == task);
+        has_task_id || Some(name.trim_prefix('/')) == given_name
+    };
     if !names.any(is_its_name) {
         return None;
     }

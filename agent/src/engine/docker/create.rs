@@ -45,7 +45,7 @@ pub(super) async fn create(
         })?;
     }
 
-    let mut options = CreateContainerOptionsBuilder::new().name(&assignment.container_name());
+    let mut options = CreateContainerOptionsBuilder::new().name(&assignment.task_name());
     if let Some(platform) = &spec.platform {
         options = options.platform(&platform.to_string());
     }

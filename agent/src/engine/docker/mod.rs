@@ -24,6 +24,7 @@ mod listing;
 mod log_limit;
 mod login;
 mod logs;
+mod names;
 mod oom;
 mod patience;
 mod probe;
@@ -440,11 +441,13 @@ impl ContainerEngine for Docker {
             // An earlier request without a response may have started the container, and the engine
             // would run it again if it has exited since. The inspection waits for such a request.
             let inspected = health_checks::inspect(&client, &container.0).await;
-            let state = inspected.map_err(self.failure(Context::Other))?.state;
-            if state.and_then(|it| it.status) == Some(ContainerStateStatusEnum::EXITED) {
+            let inspected = Box::new(inspected.map_err(self.failure(Context::Other))?);
+            let status = inspected.state.as_ref().and_then(|it| it.status);
+            if status == Some(ContainerStateStatusEnum::EXITED) {
                 return Err(OperationFailure::AlreadyExited);
             }
 
+            Box::pin(names::name_task(&client, &inspected)).await?;
             Box::pin(self.start_in_any_state(container)).await
         })
         .await

@@ -75,7 +75,7 @@ impl FakeEngine {
         owner: Owner,
         assignment: &Assignment,
     ) -> OperationResult<ContainerId> {
-        let name = assignment.container_name();
+        let name = assignment.task_name();
         let image = assignment.spec.container.image.full().to_owned();
         self.change(|state| {
             if !state.images.contains(&image) {

@@ -59,7 +59,7 @@ impl FakeEngine {
     pub(super) async fn wait_for_turn(&self, request: Request) -> OperationResult {
         let delays = self.state().delays;
         let (call, name, delay) = match &request {
-            Request::Create(_, it) => (Call::Create, it.container_name(), delays.create),
+            Request::Create(_, it) => (Call::Create, it.task_name(), delays.create),
             Request::Start(id) => (Call::Start, self.name_of(id), delays.start),
             Request::Stop(id) => (Call::Stop, self.name_of(id), delays.stop),
             Request::Remove(id) => (Call::Remove, self.name_of(id), Duration::ZERO),
@@ -93,9 +93,10 @@ impl FakeEngine {
 
     /// Like Docker, the engine reserves the name of a container long before it lists the container.
     fn is_being_created(&self, name: &str) -> bool {
-        self.state().late_requests.iter().any(
-            |late| matches!(&late.request, Request::Create(_, it) if it.container_name() == name),
-        )
+        self.state()
+            .late_requests
+            .iter()
+            .any(|late| matches!(&late.request, Request::Create(_, it) if it.task_name() == name))
     }
 
     fn late_start_at(&self, id: &ContainerId) -> Option<Instant> {

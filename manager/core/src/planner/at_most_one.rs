@@ -94,19 +94,20 @@ pub(crate) fn start_delay(
     Some(wait_for(last, until))
 }
 
-/// Returns another task that may still use one of the task's fixed addresses.
+/// Returns another task that may still use one of the task's fixed addresses, or its name.
 fn address_holder<'a>(draft: &'a Draft<'_>, spec: &TaskSpec, task: &Task) -> Option<&'a Task> {
     let on_cluster_networks = fixed_addresses(spec)
         .flat_map(|(network, address)| draft.state.tasks_with_address(network, address));
 
-    // The managers do not allocate the addresses of a node's network, so only the service counts.
-    let mut on_node_networks = Vec::new();
-    if spec.has_fixed_address_on_node_network() {
-        on_node_networks.extend(draft.tasks_of(task.service).map(|it| it.id));
+    // The managers allocate neither the addresses of a node's network nor names, so only the
+    // service counts.
+    let mut of_service = Vec::new();
+    if spec.has_fixed_address_on_node_network() || spec.container.name.is_some() {
+        of_service.extend(draft.tasks_of(task.service).map(|it| it.id));
     }
 
     on_cluster_networks
-        .chain(on_node_networks)
+        .chain(of_service)
         .filter(|id| *id != task.id)
         .filter_map(|id| draft.task(id))
         .find(|it| it.desired != DesiredState::Ready && draft.may_run(it))

@@ -56,6 +56,8 @@ pub enum Refusal {
     MaxPerNode(u32),
     #[error("with port {port}/{} in use by another task", .protocol.as_str())]
     PortTaken { port: u16, protocol: Protocol },
+    #[error("with its `container_name` in use by another service")]
+    NameTaken,
     /// `on` contains the names of the nodes with the data.
     #[error("not the primary of {} (it is on {on})", volume.describe())]
     VolumeOnOtherNode { volume: VolumeName, on: String },

@@ -151,6 +151,7 @@ fn is_stateless(draft: &Draft<'_>, service: &Service) -> bool {
         || task.container.network.owner().is_some()
         || draft.state.sidecars_of(service).next().is_some()
         || fixed_addresses(task).next().is_some()
+        || task.container.name.is_some()
         || task.node_networks().next().is_some()
         || spec.endpoint == EndpointMode::DnsRoundRobin;
 

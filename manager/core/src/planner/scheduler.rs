@@ -351,7 +351,7 @@ fn candidates(draft: &Draft<'_>, loads: &[Load], group: TaskGroup<'_>) -> Vec<Ca
     );
     volume_affinity::annotate_removals(draft, &volumes, &mut candidates);
     volume_affinity::annotate_only_choice(draft, group, &volumes, &mut candidates);
-    exclusive::annotate(draft, group.spec, &mut candidates);
+    exclusive::annotate(draft, group, &mut candidates);
     filter::annotate_addresses(draft, group.spec, &mut candidates);
     candidates
 }

@@ -122,6 +122,11 @@ enum SpecError {
          services find this one by its name), or use one replica"
     )]
     SharedFixedAddress(IpAddr),
+    #[error(
+        "only one container can be named {0}: remove `container_name` to run several replicas or \
+         to update start-first"
+    )]
+    SharedContainerName(String),
     #[error(transparent)]
     Placeholder(#[from] PlaceholderError),
     #[error(transparent)]
@@ -152,6 +157,7 @@ fn check_settings(spec: &ServiceSpec) -> Checked {
     check_ports(spec)?;
     check_domains(spec)?;
     check_addresses(spec)?;
+    check_container_name(spec)?;
     if spec.task.container.network.owner() == Some(&spec.name) {
         return Err(SpecError::SidecarOfItself);
     }
@@ -380,6 +386,15 @@ fn check_addresses(spec: &ServiceSpec) -> Checked {
         return Err(SpecError::SharedFixedAddress(address));
     }
     Ok(())
+}
+
+fn check_container_name(spec: &ServiceSpec) -> Checked {
+    match &spec.task.container.name {
+        Some(name) if !spec.has_one_container() => {
+            Err(SpecError::SharedContainerName(name.clone()))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 #[cfg(test)]

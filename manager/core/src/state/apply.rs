@@ -369,6 +369,9 @@ impl State {
         self.assign_network_owner(task)?;
         if let Some(spec) = self.task_spec(task).cloned() {
             task.addresses = self.allocate_addresses(&spec, node)?;
+            if spec.container.name.is_some() {
+                self.keep_previous_addresses(task, &spec);
+            }
         }
         Ok(())
     }

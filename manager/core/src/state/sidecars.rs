@@ -9,7 +9,7 @@ use common::NetworkId;
 use common::container::ContainerNetwork;
 use common::network::proxies::ProxyAddresses;
 use common::service::{Service, ServicePhase, UPDATE_HOOK_LABEL};
-use common::task::assignment::container_name;
+use common::task::assignment::task_name;
 use common::task::{DesiredState, Task, TaskState};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -55,11 +55,9 @@ impl State {
     pub(crate) fn network_container(&self, task: &Task) -> Option<String> {
         let owner = self.task(task.network_owner?)?;
         let service = self.service(owner.service)?;
-        Some(container_name(
-            service.spec.name.as_str(),
-            owner.slot,
-            owner.id,
-        ))
+
+        let given = self.task_spec(owner)?.container.name.clone();
+        Some(given.unwrap_or_else(|| task_name(service.spec.name.as_str(), owner.slot, owner.id)))
     }
 
     /// Returns the address at which the proxies reach a task without a network of its own. That of

@@ -26,6 +26,7 @@ pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
         template: task.template,
         addresses: task.addresses.clone(),
         image: spec.map_or_else(String::new, |it| it.container.image.as_given().to_owned()),
+        container_name: spec.and_then(|it| it.container.name.clone()),
         host_ports: host_ports(view, task),
         node_name: node_id.map_or_else(String::new, |it| lookup::node_name(state, it)),
         node: node_id,

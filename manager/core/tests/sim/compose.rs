@@ -79,7 +79,9 @@ impl World {
         let is_running = self.is_compose_running();
         let WritableMount { source, target } = writer.mounts[0].clone();
         let container = ComposeContainer {
+            id: writer.container.clone(),
             name: writer.container.clone(),
+            hostname: String::new(),
             service: writer.compose_service.clone().expect("it is from Compose"),
             image: writer.image.parse().ok(),
             is_running,

@@ -7,6 +7,7 @@ use common::formats::units::{display_bytes, display_duration};
 use common::image::short_digest;
 use common::node::resources::display_cpus;
 use common::service::STACK_DIRECTORY_LABEL;
+use common::service::hostname::INHERITED_HOSTNAME_LABEL;
 use common::service::update::Ratio;
 use serde::Serialize;
 use serde_json::Value;
@@ -63,6 +64,7 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("task.container.kernel.storage_options", "storage_opt"),
     ("task.container.kernel.user_namespace", "userns_mode"),
     ("task.container.mounts", "volumes"),
+    ("task.container.name", "container_name"),
     ("task.container.network", "network_mode"),
     ("task.container.stop_grace", "stop_grace_period"),
     ("task.container.workdir", "working_dir"),
@@ -197,7 +199,10 @@ impl Difference {
         is_of_reference && is_added_or_removed && !self.path.ends_with("].name")
             || self.path.ends_with(".is_relative")
             || self.path.starts_with("task.host_ports[")
-            || self.path.strip_prefix("labels.") == Some(STACK_DIRECTORY_LABEL)
+            || matches!(
+                self.path.strip_prefix("labels."),
+                Some(STACK_DIRECTORY_LABEL | INHERITED_HOSTNAME_LABEL)
+            )
     }
 
     /// Whether the value is a word such as `start-first`, which serde writes as `StartFirst`.

@@ -142,7 +142,7 @@ pub struct Service {
     pub schedule: Option<Schedule>,
     /// A command that must succeed before tasks are created or replaced, from `x-before-update`.
     pub before_update: Option<Vec<String>>,
-    /// An additional network alias of the service.
+    /// The name of its container, and an additional network alias of the service.
     pub container_name: Option<String>,
     pub depends_on: Named<Dependency>,
     pub network: ServiceNetwork,

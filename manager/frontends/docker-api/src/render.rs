@@ -70,7 +70,10 @@ pub(crate) fn state(task: &TaskView) -> TaskState {
 }
 
 pub(crate) fn container_name(task: &TaskView) -> String {
-    assignment::container_name(&task.service_name, task.slot, task.id)
+    match &task.container_name {
+        Some(name) if task.state == TaskState::Running => name.clone(),
+        Some(_) | None => assignment::task_name(&task.service_name, task.slot, task.id),
+    }
 }
 
 fn status(task: &TaskView, container: Option<&str>) -> Value {

@@ -110,6 +110,7 @@ fn kernel() -> Kernel {
 /// A spec in which no field has its default value.
 pub(super) fn full_container() -> ContainerSpec {
     ContainerSpec {
+        name: Some("web".to_owned()),
         image: "ghcr.io/a/b@sha256:00ff".parse().expect("an image"),
         pull_policy: PullPolicy::Never,
         image_share: ImageShare::Only,

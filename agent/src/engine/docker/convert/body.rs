@@ -1,6 +1,9 @@
 //! Converts the spec of a task to the body of Docker's request to create a container.
 
-use super::{CLUSTER_LABEL, NODE_LABEL, SERVICE_NAME_LABEL, TASK_LABEL, mount};
+use super::{
+    CLUSTER_LABEL, CONTAINER_NAME_LABEL, NODE_LABEL, SERVICE_NAME_LABEL, TASK_LABEL,
+    TASK_NAME_LABEL, mount,
+};
 use crate::engine::Owner;
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, HostConfigCgroupnsModeEnum,
@@ -268,11 +271,12 @@ pub(super) fn labels(owner: Owner, assignment: &Assignment) -> HashMap<String, S
         assignment.service.to_string(),
     );
     add(TASK_LABEL, "task.id", assignment.task.to_string());
-    add("skep.task.name", "task.name", assignment.container_name());
+    add(TASK_NAME_LABEL, "task.name", assignment.task_name());
     add(NODE_LABEL, "node.id", owner.node.to_string());
 
     labels.insert("com.docker.swarm.task".to_owned(), String::new());
     labels.insert(CLUSTER_LABEL.to_owned(), owner.cluster.to_string());
+    labels.insert(CONTAINER_NAME_LABEL.to_owned(), assignment.container_name());
     labels.insert("skep.task.slot".to_owned(), assignment.slot.to_string());
     if let Some(stack) = assignment.service_labels.get(STACK_LABEL) {
         labels.insert("skep.stack".to_owned(), stack.clone());

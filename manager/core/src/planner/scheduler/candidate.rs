@@ -38,6 +38,8 @@ pub(crate) struct Candidate {
     pub(crate) generic_free: GenericResources,
     /// The host-mode ports in use. They are set only if the spec requests one.
     pub(crate) host_ports: Vec<Port>,
+    /// A task of another service has the spec's container name there.
+    pub(crate) is_name_taken: bool,
 }
 
 /// Whether one node has the image of the service that is being placed.

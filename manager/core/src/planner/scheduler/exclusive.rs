@@ -1,15 +1,18 @@
-//! What a task uses alone: generic resources, such as GPUs, and ports published in host mode.
+//! What a task uses alone: generic resources, such as GPUs, ports published in host mode, and the
+//! name of its container.
 
 use super::candidate::{Candidate, index_of, take_generic};
+use super::task_group::TaskGroup;
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::Refusal;
 use common::network::Port;
 use common::node::resources::GenericResources;
 use common::service::TaskSpec;
 
-/// Sets the free generic resources and the used host ports of each node, if the spec requests some.
-pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Candidate]) {
-    if spec.generic.is_empty() && spec.host_ports.is_empty() {
+/// Notes which of these the tasks of each node use already, if the group requests some.
+pub(crate) fn annotate(draft: &Draft<'_>, group: TaskGroup<'_>, candidates: &mut [Candidate]) {
+    let name = &group.spec.container.name;
+    if group.spec.generic.is_empty() && group.spec.host_ports.is_empty() && name.is_none() {
         return;
     }
 
@@ -34,6 +37,9 @@ pub(crate) fn annotate(draft: &Draft<'_>, spec: &TaskSpec, candidates: &mut [Can
 
         if task.is_live() {
             take_generic(&mut candidate.generic_free, &spec.generic);
+
+            let has_same_name = name.is_some() && spec.container.name == *name;
+            candidate.is_name_taken |= has_same_name && task.service != group.service.id;
         }
         // A stopping task uses its ports until it has ended.
         if !task.status.state.is_terminal() {

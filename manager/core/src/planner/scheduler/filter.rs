@@ -38,6 +38,9 @@ pub(crate) fn check(
     }
     exclusive::check_generic(&candidate.generic_free, spec)?;
     exclusive::check_ports(&candidate.host_ports, spec)?;
+    if candidate.is_name_taken {
+        return Err(Refusal::NameTaken);
+    }
     if let Some(max) = spec.replicas_max_per_node
         && candidate.service_tasks >= max
     {

@@ -18,6 +18,11 @@ pub(super) enum ContainerError {
     Variable(String),
     #[error("the working directory `{0}` is not an absolute path")]
     Workdir(String),
+    #[error(
+        "`{0}` is not a container name: use at least two letters, digits, `_`, `.` or `-`, and \
+         begin with a letter or a digit"
+    )]
+    Name(String),
     #[error("`{0}` is not a host name: use one word of at most 64 bytes")]
     Hostname(String),
     #[error("a container with the host's UTS namespace cannot have its own host name")]
@@ -53,6 +58,11 @@ pub(super) fn check(spec: &ContainerSpec) -> Checked {
         return Err(ContainerError::Workdir(workdir.clone()));
     }
 
+    if let Some(name) = &spec.name
+        && !is_container_name(name)
+    {
+        return Err(ContainerError::Name(name.clone()));
+    }
     if let Some(hostname) = &spec.hostname {
         if !is_hostname(hostname) {
             return Err(ContainerError::Hostname(hostname.clone()));
@@ -82,6 +92,12 @@ pub(super) fn check(spec: &ContainerSpec) -> Checked {
         Some(HealthCheck::Enabled(probe)) => check_probe(probe),
         Some(HealthCheck::Disabled) | None => Ok(()),
     }
+}
+
+fn is_container_name(text: &str) -> bool {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || matches!(it, '_' | '.' | '-');
+    let has_valid_start = text.starts_with(|it: char| it.is_ascii_alphanumeric());
+    text.len() >= 2 && has_valid_start && text.chars().all(is_allowed)
 }
 
 fn is_hostname(text: &str) -> bool {

@@ -209,6 +209,7 @@ impl StackPlan {
         // `force` counts the uses of `skep service update --force`. A reset to 0 would restart the
         // tasks.
         Arc::make_mut(&mut spec.task).force = known.spec.task.force;
+        spec.keep_inherited_hostname(&known.spec);
         requests::autoscaling::keep_replicas(&known.spec, &mut spec);
         let spec = networks::resolve_networks(state, Some(&known.spec), spec)?;
 

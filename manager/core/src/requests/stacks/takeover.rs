@@ -236,6 +236,7 @@ impl TakeoverPlan {
         service: &mut ServiceSpec,
     ) -> Answer<()> {
         self.replaced.push(ReplacedContainer {
+            id: container.id.clone(),
             name: container.name.clone(),
             was_running: container.is_running,
             restart_policy: container.restart_policy.clone(),
@@ -243,6 +244,10 @@ impl TakeoverPlan {
         });
         if container.is_unhealthy {
             self.unhealthy.insert(service.name.clone());
+        }
+
+        if self.has_one_container(service) && !container.hostname.is_empty() {
+            service.inherit_hostname(&container.hostname);
         }
 
         let mut remarks = Vec::from_iter(keep_image(container, service)?);
@@ -387,8 +392,9 @@ fn choose_project(
     Ok(found.pop_first())
 }
 
-/// A project that will not run again matters only for its anonymous volumes, which no deployment
-/// would find. If the cluster has its data already, its containers are outdated.
+/// A project that will not run again still has its container names, host names and anonymous
+/// volumes. An earlier takeover has left it only the volumes. If the cluster has its data already,
+/// its containers are outdated.
 fn needs_takeover(state: &State, spec: &StackSpec, project: &ComposeProject) -> bool {
     let has_service =
         |container: &&ComposeContainer| spec.services.iter().any(|it| replaces(it, container));
@@ -407,7 +413,8 @@ fn needs_takeover(state: &State, spec: &StackSpec, project: &ComposeProject) -> 
             .flat_map(|it| &it.data)
             .map(|it| &it.source)
     };
-    sources().any(|it| is_anonymous(it))
+    let has_names = containers.iter().any(|it| !it.was_replaced());
+    (has_names || sources().any(|it| is_anonymous(it)))
         && sources().all(|it| state.primary(&VolumeName::new(it)).is_none())
 }
 

@@ -56,6 +56,51 @@ impl State {
         Ok(addresses)
     }
 
+    /// Gives the task of a named container the addresses of the task before it, where possible.
+    ///
+    /// Docker Engine itself answers the queries for a container's name on its node, with the address
+    /// of the task instead of the virtual IP. Programs such as nginx look a name up only once.
+    pub(crate) fn keep_previous_addresses(&self, task: &mut Task, spec: &TaskSpec) {
+        let placed = self
+            .tasks_of(task.service)
+            .filter(|it| !it.addresses.is_empty());
+        let Some(previous) = placed.max_by_key(|it| (it.created.at, it.id)) else {
+            return;
+        };
+
+        for (network, attachment) in attachments(spec) {
+            if let Some(&address) = previous.addresses.get(&network)
+                && attachment.ipv4_address.is_none()
+                && self.can_take_over(task, network, address)
+            {
+                task.addresses.insert(network, address);
+            }
+        }
+    }
+
+    /// An earlier task on the same node may still have the address: the new one starts after it.
+    fn can_take_over(&self, task: &Task, network: NetworkId, address: IpAddr) -> bool {
+        let is_predecessor = |id: TaskId| {
+            self.task(id)
+                .is_some_and(|it| it.service == task.service && it.placement == task.placement)
+        };
+        let mut holders = self.tasks_with_address(network, address).into_iter();
+
+        self.is_assignable(network, address)
+            && self.indexes.requested.is_free(network, address)
+            && holders.all(is_predecessor)
+    }
+
+    /// Whether a task may get the address without asking for it.
+    fn is_assignable(&self, network: NetworkId, address: IpAddr) -> bool {
+        let is_attachable = self.network(network).is_some_and(|it| it.spec.attachable);
+
+        self.allocation(network).is_some_and(|it| {
+            let is_external = is_attachable && it.is_for_external_containers(address);
+            it.is_for_tasks(address) && !is_external
+        })
+    }
+
     fn find_addresses(&self, spec: &TaskSpec, node: NodeId) -> Allocated<Vec<FreeAddress>> {
         attachments(spec)
             .map(|(id, it)| self.find_address(id, it, node))

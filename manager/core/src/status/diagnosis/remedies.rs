@@ -641,6 +641,10 @@ impl Remedies<'_> {
                 let remove = taken.map(|it| self.update("run without the port", &flags(it.target)));
                 scale_down.chain(remove).collect()
             }
+            Refusal::NameTaken => {
+                let purpose = "deploy it with another `container_name`";
+                vec![remedy(purpose, "skep stack deploy".to_owned())]
+            }
             Refusal::VolumeMissing { volume } => replace_data(self.view, volume),
             Refusal::DeviceMissing { device } => {
                 if self.view.state.primary(device).is_none() {

@@ -1,4 +1,5 @@
-//! Short names of services and volumes, such as `web` for `notes_web`.
+//! Short names of services and volumes, such as `web` for `notes_web`. A `container_name` is
+//! one too.
 //!
 //! Only the command line has them. A program that asks the managers whether `web` exists must not
 //! get another service.
@@ -7,13 +8,16 @@ use super::stack::project_name;
 use crate::error::CliError;
 use client::Client;
 use common::Name;
-use common::service::STACK_DIRECTORY_LABEL;
+use common::service::{STACK_DIRECTORY_LABEL, ServiceSpec};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// What a short name can mean.
 pub(super) struct ShortNames {
     /// The name of each service, and its stack.
     services: Vec<(Name, Option<Name>)>,
+    /// The `container_name` of each service that has one.
+    container_names: BTreeMap<Name, String>,
     project: Project,
 }
 
@@ -81,10 +85,12 @@ async fn expand_path(client: &Client, stack: &Name, given: &str) -> Result<Strin
 impl ShortNames {
     pub(super) async fn load(client: &Client) -> Result<ShortNames, CliError> {
         let views = client.silent().services().await?.value;
-        let specs = views.into_iter().map(|it| it.service.spec);
+        let specs = Vec::from_iter(views.into_iter().map(|it| it.service.spec));
+        let named = |it: &ServiceSpec| Some((it.name.clone(), it.task.container.name.clone()?));
 
         Ok(ShortNames {
-            services: specs.map(|it| (it.name, it.stack)).collect(),
+            container_names: specs.iter().filter_map(named).collect(),
+            services: specs.into_iter().map(|it| (it.name, it.stack)).collect(),
             project: match project_name(client) {
                 Ok(found) => found.map_or(Project::None, Project::Stack),
                 Err(_) => Project::Unusable,
@@ -159,9 +165,9 @@ impl ShortNames {
         }
 
         let has_short_name = |(name, stack): &&(Name, Option<Name>)| {
-            stack
-                .as_ref()
-                .is_some_and(|it| name.as_str() == format!("{it}_{given}"))
+            let is_in_stack = |it: &Name| name.as_str() == format!("{it}_{given}");
+            stack.as_ref().is_some_and(is_in_stack)
+                || self.container_names.get(name).is_some_and(|it| it == given)
         };
         let mut found: Vec<_> = self.services.iter().filter(has_short_name).collect();
 
@@ -202,6 +208,7 @@ mod tests {
         let all = ["cache", "notes_cache", "notes_web", "shop_db", "shop_web"];
         ShortNames {
             services: all.map(service).into(),
+            container_names: [(name("shop_db"), "postgres".to_owned())].into(),
             project: project.map_or(Project::None, |it| Project::Stack(name(it))),
         }
     }
@@ -225,6 +232,7 @@ mod tests {
                 "web",
                 "several stacks have web: choose notes_web or shop_web",
             ),
+            (None, "postgres", "shop_db"),
             (None, "4fer2", "4fer2"),
         ];
         for (project, given, expected) in cases {

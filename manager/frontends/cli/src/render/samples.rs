@@ -289,6 +289,7 @@ fn odd_kernel() -> Kernel {
 
 pub(crate) fn task(id: u64, slot: u32, state: TaskState, since: u64) -> TaskView {
     TaskView {
+        container_name: None,
         lacks_image: false,
         template: Version(1),
         addresses: [].into(),

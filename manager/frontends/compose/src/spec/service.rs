@@ -67,7 +67,25 @@ impl ServiceConverter<'_> {
             Arc::make_mut(&mut spec.task).at_most_one = true;
         }
 
+        self.name_container(&mut spec);
+        spec.set_default_hostname();
         Some(spec)
+    }
+
+    fn name_container(&self, spec: &mut ServiceSpec) {
+        let Some(name) = &self.service.container_name else {
+            return;
+        };
+
+        if spec.has_one_container() {
+            Arc::make_mut(&mut spec.task).container.name = Some(name.clone());
+        } else {
+            let text = "`container_name` is only a network alias here, because this service can \
+                        run several containers at once";
+            let hint = "to keep the alias without this warning, move it to `aliases` in `networks`";
+            self.report
+                .warn(self.fault(&["container_name"], text).hint(hint));
+        }
     }
 
     /// Returns the name in the cluster of the service with this key.
