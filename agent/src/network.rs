@@ -8,6 +8,7 @@ mod dns_server;
 pub(crate) mod firewall_watch;
 mod floating_addresses;
 mod handle;
+mod ipv6_relay;
 mod kernel_programmer;
 mod local_names;
 mod map_cache;
@@ -31,6 +32,7 @@ use common::{TaskId, network::map::NetworkMap};
 use dns_server::DnsServer;
 use floating_addresses::FloatingAddresses;
 use handle::Request;
+use ipv6_relay::Ipv6Relay;
 use kernel_programmer::KernelProgrammer;
 use map_cache::NetworkMapCache;
 use overlay::{KernelError, KernelNetwork, WireGuardKeys};
@@ -148,6 +150,7 @@ pub(crate) fn start(
         map_cache,
         view,
         reserved_ports: ReservedPorts::default(),
+        ipv6_relay: Ipv6Relay::new(scope.clone()),
         availability: ServiceAvailability::default(),
         networks: networks.clone(),
         schedule: Schedule(BTreeMap::new()),
@@ -206,6 +209,7 @@ struct NetworkController {
     process_watches: ProcessWatches,
     map_cache: NetworkMapCache,
     reserved_ports: ReservedPorts,
+    ipv6_relay: Ipv6Relay,
     availability: ServiceAvailability,
     networks: Networks,
     schedule: Schedule<Timer>,
@@ -325,6 +329,7 @@ impl NetworkController {
         self.reserved_ports.update(&self.view.map, own.address);
 
         let ports = &self.reserved_ports;
+        self.ipv6_relay.update(&self.view.map, ports, own.address);
         self.view.foreign_ports.clone_from(&ports.foreign);
         self.view.loopback_ports.clone_from(&ports.loopback);
 

@@ -22,7 +22,7 @@ use crate::id::NetworkId;
 use crate::name::Name;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The network of services that publish ports but are on no other network with outside access.
 /// Its services reach each other only through published ports.
@@ -43,17 +43,35 @@ pub struct Port {
     pub published: Option<u16>,
     pub protocol: Protocol,
     pub mode: PortMode,
-    /// `None` means all addresses of the node.
+    /// `None` means all addresses of the node. `0.0.0.0` means those of IPv4, and `::` those of IPv6.
     pub host_ip: Option<IpAddr>,
+    /// Whether a port in ingress mode also answers on IPv6, as under Docker Compose. In host mode,
+    /// `host_ip` decides that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
     /// Only clients in these networks may connect. An empty list allows all clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed_sources: Vec<Subnet>,
 }
 
 impl Port {
-    /// Returns the address to bind to, or `None` for all addresses, which `0.0.0.0` means too.
-    pub fn bind_address(&self) -> Option<IpAddr> {
-        self.host_ip.filter(|it| !it.is_unspecified())
+    /// Returns its address, unless that includes all IPv4 addresses, as a port in ingress mode must.
+    pub fn restricting_address(&self) -> Option<IpAddr> {
+        self.host_ip.filter(|it| *it != Ipv4Addr::UNSPECIFIED)
+    }
+
+    /// Whether one node cannot open both ports.
+    pub fn conflicts_with(&self, other: &Port) -> bool {
+        let have_common_address = match (self.host_ip, other.host_ip) {
+            (Some(one), Some(other)) => {
+                let has_wildcard = one.is_unspecified() || other.is_unspecified();
+                one == other || has_wildcard && one.is_ipv4() == other.is_ipv4()
+            }
+            (None, _) | (_, None) => true,
+        };
+
+        let have_same_number = self.published.is_some() && self.published == other.published;
+        have_same_number && self.protocol == other.protocol && have_common_address
     }
 }
 

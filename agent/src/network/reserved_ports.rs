@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use tokio::net::TcpSocket;
 
-type Port = (Protocol, u16);
+pub(super) type Port = (Protocol, u16);
 
 #[derive(Debug, Default)]
 pub(super) struct ReservedPorts {
@@ -111,6 +111,7 @@ mod tests {
             target: 80,
             network: NetworkId(1),
             allowed_sources: Vec::new(),
+            ipv6: false,
             previous_targets: [].into(),
         };
         let service = MappedService {

@@ -148,6 +148,9 @@ pub struct PublishedPort {
     pub network: NetworkId,
     /// Only clients in these networks may connect. An empty list allows all clients.
     pub allowed_sources: Vec<Subnet>,
+    /// Whether the nodes also relay IPv6 clients to it.
+    #[serde(default)]
+    pub ipv6: bool,
     /// The tasks of an earlier version in which the port had another target.
     #[serde(default)]
     pub previous_targets: BTreeMap<TaskId, u16>,

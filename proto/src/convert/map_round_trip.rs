@@ -51,6 +51,7 @@ fn service() -> MappedService {
         target: 80,
         network: NETWORK,
         allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
+        ipv6: false,
         previous_targets: [(TaskId(7), 8000)].into(),
     };
     let task = |id, slot, serves| MappedTask {

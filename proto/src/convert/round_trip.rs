@@ -117,6 +117,7 @@ fn full_task_spec() -> TaskSpec {
             protocol: Protocol::Tcp,
             mode: PortMode::Host,
             host_ip: Some([127, 0, 0, 1].into()),
+            ipv6: false,
             allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
         }],
         force: 7,
@@ -148,6 +149,7 @@ fn ports() -> Vec<Port> {
         protocol,
         mode,
         host_ip: Some([127, 0, 0, 1].into()),
+        ipv6: false,
         allowed_sources: vec!["192.168.1.0/24".parse().expect("a subnet")],
     };
     let any = Port {

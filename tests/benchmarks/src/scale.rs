@@ -464,6 +464,7 @@ impl Bench<'_> {
                 protocol: Protocol::Tcp,
                 mode: PortMode::Ingress,
                 host_ip: None,
+                ipv6: false,
                 allowed_sources: Vec::new(),
             });
         }

@@ -124,6 +124,7 @@ fn publish_port(view: &mut Scene) {
         target: 80,
         network,
         allowed_sources: Vec::new(),
+        ipv6: false,
         previous_targets: [].into(),
     });
 }

@@ -35,6 +35,7 @@ fn only_a_path_that_a_task_or_a_port_needs_is_probed() {
         target: 80,
         network: NetworkId(1),
         allowed_sources: Vec::new(),
+        ipv6: false,
         previous_targets: [].into(),
     });
     assert_eq!(probed(&view), "10.9.0.2");

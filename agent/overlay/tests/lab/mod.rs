@@ -600,6 +600,7 @@ fn map(machines: &[Machine]) -> NetworkMap {
             target: 80,
             network: *network,
             allowed_sources: Vec::new(),
+            ipv6: false,
             previous_targets: [].into(),
         };
         let service = MappedService {

@@ -403,6 +403,7 @@ fn ports(state: &State, service: &Service, network: NetworkId) -> Vec<PublishedP
             target: port.target,
             network,
             allowed_sources: port.allowed_sources.clone(),
+            ipv6: port.ipv6,
             previous_targets: previous_targets(port),
         });
     ports

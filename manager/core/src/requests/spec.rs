@@ -19,7 +19,7 @@ use common::service::schedule::RUNS_KEPT_MAX;
 use common::service::update::{Ratio, UpdateOrder, UpdatePolicy};
 use common::service::{Mode, ServiceSpec, TaskSpec};
 use common::volume::standby::BadStandbyPolicy;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// The minimum of Docker Engine.
@@ -110,10 +110,7 @@ enum SpecError {
          without a host address, which keeps the client's address too"
     )]
     SourcesInHostMode { target: u16 },
-    #[error(
-        "published ports accept no IPv6 connections: remove {subnet} from the allowed sources of \
-         port {target}"
-    )]
+    #[error("port {target} accepts no IPv6 connections: remove {subnet} from its allowed sources")]
     Ipv6Source { target: u16, subnet: Subnet },
     #[error("port {target} has more than {SOURCES_MAX} allowed sources: use larger subnets")]
     TooManySources { target: u16 },
@@ -337,7 +334,7 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
         if spec.endpoint == EndpointMode::DnsRoundRobin {
             return Err(SpecError::IngressWithoutVirtualIp);
         }
-        if let Some(address) = port.bind_address() {
+        if let Some(address) = port.restricting_address() {
             return Err(SpecError::IngressWithAddress(address));
         }
     }
@@ -346,18 +343,27 @@ fn check_ports(spec: &ServiceSpec) -> Checked {
         check_allowed_sources(port)?;
     }
 
-    let mut taken = BTreeSet::new();
+    let mut by_number: BTreeMap<u16, Vec<&Port>> = BTreeMap::new();
     for port in &spec.ports {
-        if let Some(number) = port.published
-            && !taken.insert((number, port.protocol, port.bind_address()))
-        {
+        let Some(number) = port.published else {
+            continue;
+        };
+
+        let earlier = by_number.entry(number).or_default();
+        if earlier.iter().any(|it| are_duplicates(it, port)) {
             return Err(SpecError::PublishedTwice {
                 port: number,
                 protocol: port.protocol,
             });
         }
+        earlier.push(port);
     }
     Ok(())
+}
+
+/// A port in ingress mode leaves the node's loopback address to one in host mode.
+fn are_duplicates(one: &Port, other: &Port) -> bool {
+    one.conflicts_with(other) && one.restricting_address() == other.restricting_address()
 }
 
 fn check_allowed_sources(port: &Port) -> Checked {
@@ -367,7 +373,9 @@ fn check_allowed_sources(port: &Port) -> Checked {
     if port.mode == PortMode::Host && !sources.is_empty() {
         return Err(SpecError::SourcesInHostMode { target });
     }
-    if let Some(&subnet) = sources.iter().find(|it| it.first().is_ipv6()) {
+    if !port.ipv6
+        && let Some(&subnet) = sources.iter().find(|it| it.first().is_ipv6())
+    {
         return Err(SpecError::Ipv6Source { target, subnet });
     }
     if sources.len() > SOURCES_MAX {

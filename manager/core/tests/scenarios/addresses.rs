@@ -261,6 +261,7 @@ fn publishing(spec: ServiceSpec, published: Option<u16>) -> ServiceSpec {
         protocol,
         mode,
         host_ip,
+        ipv6: false,
         allowed_sources: Vec::new(),
     };
     ServiceSpec {

@@ -204,6 +204,7 @@ fn published(published: u16, target: u16) -> Port {
         protocol: common::network::Protocol::Tcp,
         mode: common::network::PortMode::Ingress,
         host_ip: None,
+        ipv6: false,
         allowed_sources: Vec::new(),
     }
 }

@@ -452,6 +452,7 @@ fn published(text: &str, ports: &[(u16, PortMode)]) -> ServiceSpec {
         protocol: Protocol::Tcp,
         mode: *mode,
         host_ip: None,
+        ipv6: false,
         allowed_sources: Vec::new(),
     };
     ServiceSpec {

@@ -119,6 +119,7 @@ fn connect(world: &mut World, number: u64, task: &mut TaskSpec) -> (Vec<Port>, E
         protocol,
         mode,
         host_ip,
+        ipv6: false,
         allowed_sources: Vec::new(),
     };
     let ports = if world.one_in(3) {

@@ -198,6 +198,7 @@ impl Difference {
 
         is_of_reference && is_added_or_removed && !self.path.ends_with("].name")
             || self.path.ends_with(".is_relative")
+            || self.path.ends_with("].ipv6") && is_added_or_removed
             || self.path.starts_with("task.host_ports[")
             || matches!(
                 self.path.strip_prefix("labels."),

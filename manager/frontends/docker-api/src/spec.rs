@@ -172,6 +172,7 @@ fn port(given: Fields<'_>) -> Read<Port> {
         protocol: protocol.unwrap_or(Protocol::Tcp),
         mode: mode.unwrap_or(PortMode::Ingress),
         host_ip: None,
+        ipv6: false,
         allowed_sources: Vec::new(),
     })
 }
@@ -195,6 +196,7 @@ fn keep_restrictions(mut ports: Vec<Port>, current: &[Port]) -> Read<Vec<Port>> 
 
             let old = removed.remove(index);
             new.host_ip = old.host_ip;
+            new.ipv6 = old.ipv6;
             new.allowed_sources.clone_from(&old.allowed_sources);
             false
         });

@@ -68,7 +68,7 @@ pub(crate) fn check_ports(taken: &[Port], spec: &TaskSpec) -> Result<(), Refusal
         let Some(port) = wanted.published else {
             continue;
         };
-        if taken.iter().any(|it| conflicts(it, wanted)) {
+        if taken.iter().any(|it| it.conflicts_with(wanted)) {
             return Err(Refusal::PortTaken {
                 port,
                 protocol: wanted.protocol,
@@ -76,15 +76,6 @@ pub(crate) fn check_ports(taken: &[Port], spec: &TaskSpec) -> Result<(), Refusal
         }
     }
     Ok(())
-}
-
-fn conflicts(one: &Port, other: &Port) -> bool {
-    let is_same = one.published == other.published && one.protocol == other.protocol;
-    let differ_in_address = match (one.bind_address(), other.bind_address()) {
-        (Some(one), Some(other)) => one != other,
-        (None, _) | (_, None) => false,
-    };
-    one.published.is_some() && is_same && !differ_in_address
 }
 
 #[cfg(test)]
@@ -95,13 +86,14 @@ mod tests {
     use common::network::{PortMode, Protocol};
 
     fn port(text: &str) -> Port {
-        let (host_ip, number) = text.split_once(':').unwrap_or(("", text));
+        let (host_ip, number) = text.rsplit_once(':').unwrap_or(("", text));
         Port {
             target: 80,
             published: number.parse().ok(),
             protocol: Protocol::Tcp,
             mode: PortMode::Host,
             host_ip: host_ip.parse().ok(),
+            ipv6: false,
             allowed_sources: Vec::new(),
         }
     }
@@ -115,6 +107,9 @@ mod tests {
             ("127.0.0.1:80", "80", false),
             ("127.0.0.1:80", "127.0.0.1:80", false),
             ("127.0.0.1:80", "192.168.1.7:80", true),
+            (":::80", "80", false),
+            (":::80", "::1:80", false),
+            (":::80", "0.0.0.0:80", true),
             ("0.0.0.0:80", "80", false),
             ("0.0.0.0:80", "127.0.0.1:80", false),
         ] {

@@ -48,6 +48,7 @@ pub(super) fn configure(spec: &mut ServiceSpec, settings: &[&str]) {
             protocol,
             mode,
             host_ip,
+            ipv6: false,
             allowed_sources: Vec::new(),
         }];
     }

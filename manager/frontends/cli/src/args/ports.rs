@@ -99,20 +99,20 @@ fn is_selected(port: &Port, selection: &Port) -> bool {
 
 /// New allowed sources replace the old ones. To remove the limit, the user removes the port first.
 fn add_port(ports: &mut Vec<Port>, port: &Port) {
-    let is_same_except_sources = |old: &Port| {
-        let with_old_sources = Port {
+    // Only a Compose file can say whether a port answers on IPv6.
+    let is_same = |old: &&mut Port| {
+        let like_old = Port {
             allowed_sources: old.allowed_sources.clone(),
+            ipv6: old.ipv6,
             ..port.clone()
         };
-        *old == with_old_sources
+        **old == like_old
     };
 
-    if !port.allowed_sources.is_empty()
-        && let Some(old) = ports.iter_mut().find(|it| is_same_except_sources(it))
-    {
-        old.clone_from(port);
-    } else if !ports.contains(port) {
-        ports.push(port.clone());
+    match ports.iter_mut().find(is_same) {
+        Some(_) if port.allowed_sources.is_empty() => {}
+        Some(old) => old.allowed_sources.clone_from(&port.allowed_sources),
+        None => ports.push(port.clone()),
     }
 }
 
@@ -207,6 +207,7 @@ fn pair_up(
         protocol,
         mode: PortMode::Ingress,
         host_ip: None,
+        ipv6: false,
         allowed_sources: Vec::new(),
     };
     Ok((0..target.count()).map(port).collect())
@@ -255,6 +256,7 @@ mod tests {
             protocol: Protocol::Tcp,
             mode: PortMode::Ingress,
             host_ip: None,
+            ipv6: false,
             allowed_sources: Vec::new(),
         }
     }

@@ -73,6 +73,7 @@ mod tests {
             protocol: Protocol::Tcp,
             mode: PortMode::Ingress,
             host_ip: None,
+            ipv6: false,
             allowed_sources: Vec::new(),
         };
         let udp = Port {

@@ -63,6 +63,7 @@ fn port(published: u16, mode: PortMode) -> Port {
         protocol: Protocol::Tcp,
         mode,
         host_ip: None,
+        ipv6: false,
         allowed_sources: Vec::new(),
     }
 }

@@ -99,11 +99,12 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
             .choice("mode", PortMode::VALUES)
             .unwrap_or(PortMode::Ingress),
         host_ip: fields.address("host_ip"),
+        ipv6: false,
         allowed_sources: allowed_sources(fields),
     };
 
     // A port bound to one IP address, such as 127.0.0.1, must not be open on every node.
-    if let Some(address) = port.bind_address()
+    if let Some(address) = port.restricting_address()
         && port.mode == PortMode::Ingress
     {
         let text = format!(
@@ -112,6 +113,8 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         );
         let hint = if address.is_loopback() {
             "to reach it from another machine, use an SSH tunnel to that node"
+        } else if address.is_unspecified() {
+            "without an address, it answers on IPv4 and IPv6 on every node"
         } else {
             "choose the node that has this address with a constraint"
         };
@@ -121,6 +124,7 @@ pub(super) fn port(fields: &Fields<'_>) -> Option<Port> {
         port.mode = PortMode::Host;
     }
 
+    port.ipv6 = port.mode == PortMode::Ingress && port.host_ip.is_none();
     Some(port)
 }
 

@@ -75,6 +75,7 @@ fn sample() -> ServiceSpec {
         protocol: Protocol::Tcp,
         mode: PortMode::Ingress,
         host_ip: None,
+        ipv6: false,
         allowed_sources: vec!["192.168.1.0/24".parse().unwrap()],
     });
     spec
