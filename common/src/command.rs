@@ -346,9 +346,6 @@ pub struct Replicas {
 pub struct StackRequest {
     pub spec: StackSpec,
     pub resolve_image: ResolveImage,
-    /// The images that the stack builds itself. Their new versions have the same tags, so they
-    /// always count as changed.
-    pub own_images: Vec<ImageRef>,
     pub git: Option<GitDeployment>,
 }
 

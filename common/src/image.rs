@@ -125,9 +125,13 @@ impl ImageRef {
 }
 
 string_enum! {
-    /// When a stack deployment looks up which version of an image a tag means.
+    /// When a deployment looks up which version of an image a tag means.
     pub enum ResolveImage {
+        /// The registry is asked for the newest version, as in Docker Swarm.
         Always = "always",
+        /// The registry is asked only if no node has the image, as in Docker Compose. A version
+        /// that a user has built or pulled on a node still replaces the current one.
+        Missing = "missing",
         /// The tag is looked up if the service is new or its image has another name.
         Changed = "changed",
         Never = "never",

@@ -31,7 +31,7 @@ same_messages! {
 }
 
 enums! {
-    "resolve_image": v1::ResolveImage = ResolveImage { Always Changed Never }
+    "resolve_image": v1::ResolveImage = ResolveImage { Always Missing Changed Never }
 }
 
 oneofs! {

@@ -496,7 +496,6 @@ impl Bench<'_> {
         let stack = Box::new(StackRequest {
             spec: spec.try_into()?,
             resolve_image: ResolveImage::Never,
-            own_images: Vec::new(),
             git: None,
         });
         Ok(v1::ExecuteRequest::new(

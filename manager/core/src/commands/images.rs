@@ -4,6 +4,8 @@
 use super::{Context, Decided, Question, Undecided};
 use crate::requests::image_versions::{self, ImageVersion};
 use crate::requests::schedule;
+use common::NodeId;
+use common::container::ContainerSpec;
 use common::image::{ImageRef, ResolveImage};
 use common::service::{Service, ServiceSpec};
 use common::status::image::NewerImage;
@@ -20,14 +22,15 @@ struct Chosen {
 pub(super) fn resolve_specs(
     context: Context<'_>,
     specs: &mut [ServiceSpec],
-    resolve: impl Fn(&ImageRef) -> ResolveImage,
+    deploying_node: Option<NodeId>,
+    resolve: impl Fn(&ContainerSpec) -> ResolveImage,
 ) -> Decided<Vec<String>> {
     for schedule in specs.iter_mut().flat_map(|it| &mut it.schedule) {
         let found = context.facts.time_zone(&schedule.zone.name)?;
         schedule::complete_zone(&mut schedule.zone, found)?;
     }
 
-    let versions = choose_versions(context, specs, resolve)?;
+    let versions = choose_versions(context, specs, deploying_node, resolve)?;
 
     let mut warnings = BTreeSet::new();
     for (spec, chosen) in specs.iter_mut().zip(versions) {
@@ -37,8 +40,8 @@ pub(super) fn resolve_specs(
     Ok(warnings.into_iter().collect())
 }
 
-/// Returns the services that a deployment would give another image now, and those for which that
-/// is unknown.
+/// Returns the services that `stack deploy --pull` would give another image now, and those for
+/// which that is unknown.
 pub fn newer_images(context: Context<'_>) -> Decided<Vec<NewerImage>> {
     let mut services = Vec::from_iter(context.view.state.active_services());
     services.sort_by_key(|it| &it.spec.name);
@@ -56,7 +59,7 @@ pub fn newer_images(context: Context<'_>) -> Decided<Vec<NewerImage>> {
         specs.push(spec);
     }
 
-    let versions = choose_versions(context, &specs, |_| ResolveImage::Always)?;
+    let versions = choose_versions(context, &specs, None, |_| ResolveImage::Always)?;
     let pairs = with_tags.into_iter().zip(versions);
     Ok(pairs.filter_map(|(it, chosen)| newer(it, chosen)).collect())
 }
@@ -85,21 +88,23 @@ fn newer(service: &Service, chosen: Chosen) -> Option<NewerImage> {
 fn choose_versions(
     context: Context<'_>,
     specs: &[ServiceSpec],
-    resolve: impl Fn(&ImageRef) -> ResolveImage,
+    deploying_node: Option<NodeId>,
+    resolve: impl Fn(&ContainerSpec) -> ResolveImage,
 ) -> Decided<Vec<Chosen>> {
     let view = context.view;
 
     // Nodes report an image a moment after `docker build`, but a deployment may follow at once.
-    let mut images = specs.iter().map(|it| &it.task.container.image);
-    let needs_reports =
-        images.any(|it| it.repository_and_tag().is_some() && resolve(it) != ResolveImage::Never);
+    let needs_reports = specs.iter().any(|spec| {
+        let container = &spec.task.container;
+        container.image.repository_and_tag().is_some() && resolve(container) != ResolveImage::Never
+    });
     if needs_reports && !context.facts.has_image_reports {
         return Err(Undecided::Ask(Question::ImageReports));
     }
 
     let find = |spec: &ServiceSpec| {
-        let resolve = resolve(&spec.task.container.image);
-        image_versions::find(view.state, view.reported, spec, resolve)
+        let resolve = resolve(&spec.task.container);
+        image_versions::find(view.state, view.reported, spec, resolve, deploying_node)
     };
     let versions: Vec<ImageVersion> = specs.iter().map(find).collect();
 

@@ -21,7 +21,7 @@ pub(super) fn create(
 ) -> Decided {
     let state = context.view.state;
     let mut spec = spec.clone();
-    let of_image = resolve_specs(context, slice::from_mut(&mut spec), |_| resolve)?;
+    let of_image = resolve_specs(context, slice::from_mut(&mut spec), None, |_| resolve)?;
 
     let created = requests::create_service(state, spec, ids)?;
     let (mut decision, revision) = set_spec(context, created.id, created.changes)?;
@@ -41,7 +41,7 @@ pub(super) fn update(
     resolve: ResolveImage,
 ) -> Decided {
     let mut new = new.clone();
-    let of_image = resolve_specs(context, slice::from_mut(&mut new), |_| resolve)?;
+    let of_image = resolve_specs(context, slice::from_mut(&mut new), None, |_| resolve)?;
 
     let (changes, warnings) = requests::edit_service(context.view.state, id, base, old, &new)?;
     let (mut decision, revision) = set_spec(context, id, changes)?;

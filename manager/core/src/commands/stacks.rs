@@ -12,6 +12,7 @@ use crate::state::change::Change;
 use crate::state::{State, lookup};
 use crate::status::{ClusterView, changed_volume_locations, deployment};
 use common::command::{Reply, StackRequest};
+use common::container::ContainerSpec;
 use common::image::{ImageRef, ResolveImage};
 use common::stack::StackSpec;
 use common::stack::git::GitDeployment;
@@ -132,18 +133,19 @@ impl<'a> Resolved<'a> {
         let mut warnings = Vec::new();
         let takeover = plan_takeover(context, &mut spec, &mut warnings)?;
 
-        let resolve = |image: &ImageRef| {
-            let is_among = |images: &[ImageRef]| images.iter().any(|it| it.full() == image.full());
-            match request.resolve_image {
+        let resolve = |container: &ContainerSpec| {
+            let image = container.image.full();
+            if images_to_build.iter().any(|it| it.full() == image) {
                 // A build will replace the image, so a warning about this one would be wrong.
-                _ if is_among(images_to_build) => ResolveImage::Never,
-                ResolveImage::Changed if is_among(&request.own_images) => ResolveImage::Always,
-                ResolveImage::Always | ResolveImage::Changed | ResolveImage::Never => {
-                    request.resolve_image
-                }
+                ResolveImage::Never
+            } else if request.resolve_image == ResolveImage::Missing && container.always_pulls() {
+                ResolveImage::Always
+            } else {
+                request.resolve_image
             }
         };
-        warnings.extend(resolve_specs(context, &mut spec.services, resolve)?);
+        let of_images = resolve_specs(context, &mut spec.services, spec.node, resolve)?;
+        warnings.extend(of_images);
 
         if request.git.is_none() {
             warnings.extend(git::pause_warning(context.view.state, &spec.name));

@@ -36,6 +36,8 @@ pub struct ImageVersion {
     /// have none, or different ones for several platforms.
     pub on_nodes: ImageRef,
     origin: Origin,
+    /// A registry's digests for `on_nodes`. Changing to one would only replace the tasks.
+    synonyms: BTreeSet<String>,
     warning: Option<String>,
 }
 
@@ -49,6 +51,9 @@ enum Origin {
     Node,
     /// `Registry` if the registry has this digest, otherwise `Node`.
     Unconfirmed(ImageRef),
+    /// The version is decided. If the registry has this digest for it, nodes with another type of
+    /// processor can pull it too.
+    FixedOrPullable(ImageRef),
 }
 
 impl RegistryAnswer {
@@ -75,6 +80,7 @@ impl ImageVersion {
             Origin::Node if self.given.has_official_name() => Vec::new(),
             Origin::Node | Origin::Registry => vec![&self.given],
             Origin::Unconfirmed(image) => vec![&self.given, image],
+            Origin::FixedOrPullable(image) => vec![image],
         }
     }
 
@@ -84,6 +90,7 @@ impl ImageVersion {
             given,
             on_nodes,
             origin,
+            synonyms,
             warning,
         } = self;
         let found = |image| given.with_digest(answers.get(image)?.digest()?);
@@ -91,6 +98,9 @@ impl ImageVersion {
 
         let is_from_registry = match &origin {
             Origin::Fixed => return (on_nodes, warning),
+            Origin::FixedOrPullable(image) => {
+                return found(image).map_or((on_nodes, warning), |it| (it, None));
+            }
             Origin::Registry => true,
             Origin::Node => false,
             // If the registry is unreachable, the image may be from there.
@@ -100,8 +110,10 @@ impl ImageVersion {
             }
         };
 
+        let is_synonym = |it: &ImageRef| it.digest().is_some_and(|it| synonyms.contains(it));
         let failure = failure_of(&given);
         let warning = match (is_from_registry, found(&given)) {
+            (true, Some(image)) if is_synonym(&image) => None,
             (true, Some(image)) => return (image, None),
             (true, None) if on_nodes.digest().is_none() => failure.map(|reason| {
                 format!("{given} gets no digest, so nodes may run different versions: {reason}")
@@ -114,7 +126,7 @@ impl ImageVersion {
             }),
             (false, Some(_)) => Some(format!(
                 "{given}: using the image that was built or loaded on a node; for the one in the \
-                 registry, use `--pull always` or `pull_policy: always`"
+                 registry, set `pull_policy: always`, or use `service update --pull always`"
             )),
             (false, None) => warning,
         };
@@ -122,13 +134,14 @@ impl ImageVersion {
     }
 }
 
-/// The version that a user has built or tagged last counts. If it came from a registry, the
-/// registry decides.
+/// Finds the version of the spec's image. The one that a user has built or tagged last counts. If
+/// that came from a registry, `resolve` says whether the registry is asked for a newer one.
 pub fn find(
     state: &State,
     reported: &ReportedState,
     spec: &ServiceSpec,
     resolve: ResolveImage,
+    deploying_node: Option<NodeId>,
 ) -> ImageVersion {
     let container = &spec.task.container;
     let image = &container.image;
@@ -136,6 +149,7 @@ pub fn find(
         given: image.clone(),
         on_nodes: on_nodes.clone(),
         origin,
+        synonyms: BTreeSet::new(),
         warning: None,
     };
 
@@ -153,10 +167,29 @@ pub fn find(
         return version(current.unwrap_or(image), Origin::Fixed);
     }
 
-    let candidates = Candidates::of(state, reported, container, service);
+    let mut candidates = Candidates::of(state, reported, container, service);
+    let pinned = current.filter(|it| it.digest().is_some());
+    if resolve == ResolveImage::Missing
+        && !candidates.is_newest_built()
+        && let Some((service, pinned)) = service.zip(pinned)
+    {
+        let deploying_node = deploying_node.and_then(|it| state.node(it)).map(|it| &**it);
+        let on_deploying_node = reported
+            .image_sources(deploying_node.into_iter(), image)
+            .map(|(_, image)| image)
+            .next();
+        let in_use = versions_of(state, reported, pinned);
+
+        match candidates.pulled_by_user(service, &in_use, on_deploying_node) {
+            Some(replacement) => candidates.make_newest(replacement),
+            None => return version(pinned, Origin::Fixed),
+        }
+    }
+
     let newest = candidates.all.last();
     let origin = match container.missing_image_source() {
         None | Some(ImageShare::Only) => Origin::Fixed,
+        Some(_) if resolve == ResolveImage::Missing => candidates.origin_without_pull(state),
         Some(ImageShare::Prefer | ImageShare::Never) => candidates.origin(),
     };
 
@@ -164,14 +197,16 @@ pub fn find(
     // node with the tag is down.
     let is_outdated =
         |it: &&NodeImage| it.is_copy && (had(service, it) || origin == Origin::Registry);
-    let pinned = current.filter(|it| it.digest().is_some());
     if let Some(pinned) = pinned
         && newest.is_none_or(is_outdated)
     {
         return version(pinned, origin);
     }
     if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
-        return version(&common, origin);
+        return ImageVersion {
+            synonyms: candidates.synonyms(state, pinned.filter(|it| **it == common)),
+            ..version(&common, origin)
+        };
     }
 
     let consequence = match pinned {
@@ -206,6 +241,25 @@ pub fn base_image(
     Candidates::of(state, reported, &container, None).with_common_digest(None)
 }
 
+/// What the nodes have under a reference with a digest: one version for each platform.
+fn versions_of<'a>(
+    state: &'a State,
+    reported: &'a ReportedState,
+    pinned: &ImageRef,
+) -> Vec<&'a NodeImage> {
+    let sources = reported.image_sources(state.nodes().map(|it| &**it), pinned);
+    sources.map(|(_, image)| image).collect()
+}
+
+/// The platforms of the nodes that take tasks.
+fn active_platforms(state: &State) -> BTreeSet<Platform> {
+    state
+        .nodes()
+        .filter(|it| it.spec.availability == Availability::Active)
+        .map(|it| it.description.platform.normalized())
+        .collect()
+}
+
 /// Whether an earlier version of the service has used the image.
 fn had(service: Option<&Service>, image: &NodeImage) -> bool {
     let mut history = service.iter().flat_map(|it| &it.history);
@@ -238,12 +292,8 @@ impl<'a> Candidates<'a> {
         all.retain(|it| !container.always_pulls() || it.is_in_registry());
 
         // Builds leave out platforms without an active node, so their images may be old.
-        let is_needed = |image: &&NodeImage| {
-            let mut active = state
-                .nodes()
-                .filter(|it| it.spec.availability == Availability::Active);
-            active.any(|it| it.description.platform.normalized() == image.platform.normalized())
-        };
+        let platforms = active_platforms(state);
+        let is_needed = |image: &&NodeImage| platforms.contains(&image.platform.normalized());
         if all.iter().any(is_needed) {
             all.retain(is_needed);
         }
@@ -280,6 +330,73 @@ impl<'a> Candidates<'a> {
         digest
             .and_then(|it| self.tag.with_digest(it))
             .map_or(Origin::Node, Origin::Unconfirmed)
+    }
+
+    /// Whether the newest version is certainly from no registry.
+    fn is_newest_built(&self) -> bool {
+        let is_built_by_skep = self.all.last().is_some_and(|it| !it.built_from.is_empty());
+        is_built_by_skep || self.origin() == Origin::Node
+    }
+
+    /// Returns the version that a user has pulled or tagged to replace the one `in_use`.
+    ///
+    /// A node keeps the tag on an old version while the service runs elsewhere, so having the tag
+    /// is not enough: the version is newer than the one in use, or got the tag since it was deployed.
+    fn pulled_by_user(
+        &self,
+        service: &Service,
+        in_use: &[&NodeImage],
+        on_deploying_node: Option<&NodeImage>,
+    ) -> Option<&'a NodeImage> {
+        let created = in_use.iter().map(|it| it.created).max();
+        let is_newer = |image: &NodeImage| created.is_some_and(|it| image.created > it);
+
+        self.all
+            .iter()
+            .copied()
+            .filter(|image| !image.is_copy)
+            .filter(|image| in_use.iter().all(|it| it.version != image.version))
+            .rfind(|image| {
+                let is_here = on_deploying_node == Some(image);
+                image.tagged > service.renewed.wall || (is_here && is_newer(image))
+            })
+    }
+
+    /// Makes this the version that counts. What other nodes have under the tag does not, because
+    /// they can pull or copy this one.
+    fn make_newest(&mut self, image: &'a NodeImage) {
+        self.all.retain(|it| it.version == image.version);
+        self.all.push(image);
+    }
+
+    /// What to ask the registry if it must not change the version.
+    fn origin_without_pull(&self, state: &State) -> Origin {
+        let is_missing = self.with_common_digest(None).is_none();
+        match self.origin() {
+            _ if self.is_newest_built() => Origin::Fixed,
+            Origin::Registry if is_missing => Origin::Registry,
+            Origin::Unconfirmed(image) if active_platforms(state).len() > 1 => {
+                Origin::FixedOrPullable(image)
+            }
+            Origin::Fixed
+            | Origin::Registry
+            | Origin::Node
+            | Origin::Unconfirmed(_)
+            | Origin::FixedOrPullable(_) => Origin::Fixed,
+        }
+    }
+
+    /// Returns the digests that the containerd store lists for the version in use. With several
+    /// platforms they are better than skep's own, so they don't count as the same.
+    fn synonyms(&self, state: &State, pinned: Option<&ImageRef>) -> BTreeSet<String> {
+        let Some(pinned) = pinned.filter(|_| active_platforms(state).len() <= 1) else {
+            return BTreeSet::new();
+        };
+
+        let in_use = self.all.iter().filter(|it| it.is(pinned));
+        in_use
+            .filter_map(|it| it.unconfirmed_digest.clone())
+            .collect()
     }
 
     /// The same version on all nodes. It can have other digests on each of them.

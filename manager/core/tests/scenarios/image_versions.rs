@@ -65,7 +65,7 @@ fn the_newest_build_counts_before_the_registry() {
         ("redis", ("redis", true)),
         ("app:1@sha256:01", ("app:1@sha256:01", false)),
     ] {
-        let version = find(&nodes(), &reported, &web(given), ResolveImage::Always);
+        let version = find(&nodes(), &reported, &web(given), ResolveImage::Always, None);
         assert_eq!(found(&version), expected, "{given}");
     }
     assert_eq!(registry_client(&nodes()), Some(B));
@@ -80,7 +80,7 @@ fn a_new_build_replaces_the_current_version() {
     commit(&mut state, created.expect("it is valid").changes);
     let find_with = |state: &State, resolve| {
         let reported = reports(vec![one.clone()], vec![two.clone()]);
-        find(state, &reported, &web("app:1"), resolve)
+        find(state, &reported, &web("app:1"), resolve, None)
             .on_nodes
             .to_string()
     };
@@ -109,7 +109,13 @@ fn a_build_for_several_platforms_is_one_version() {
         let mut arm = image(&name, "sha256:01", 1);
         arm.platform = "linux/arm64".parse().expect("a platform");
         let reported = reports(vec![arm], vec![image(&name, "sha256:02", 2)]);
-        let version = find(&nodes(), &reported, &web("app:1"), ResolveImage::Always);
+        let version = find(
+            &nodes(),
+            &reported,
+            &web("app:1"),
+            ResolveImage::Always,
+            None,
+        );
         assert_eq!(
             version.choose(&[].into()).1,
             None,
@@ -118,7 +124,7 @@ fn a_build_for_several_platforms_is_one_version() {
         let mut state = nodes();
         let pi = node(NodeId(3), "pi", "linux/arm64/v8");
         commit(&mut state, vec![Change::AddNode(Box::new(pi))]);
-        let version = find(&state, &reported, &web("app:1"), ResolveImage::Always);
+        let version = find(&state, &reported, &web("app:1"), ResolveImage::Always, None);
         assert_eq!(found(&version), (&*expected, false));
         assert_eq!(version.choose(&[].into()).1.is_some(), has_warning);
     }
@@ -141,7 +147,7 @@ fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
     let mut arm = image(&format!("app:1 {pinned}"), "sha256:01", 1);
     arm.platform = "linux/arm64".parse().expect("a platform");
     let reported = reports(vec![arm], vec![image("app:1", "sha256:02", 2)]);
-    let version = find(&state, &reported, &web("app:1"), ResolveImage::Always);
+    let version = find(&state, &reported, &web("app:1"), ResolveImage::Always, None);
     let (image, warning) = version.choose(&[].into());
     assert_eq!(image.as_given(), pinned);
     assert!(warning.is_some_and(|it| it.contains("the service keeps its version")));
@@ -150,6 +156,22 @@ fn a_new_build_for_one_of_two_platforms_keeps_the_version() {
 /// Deploys `me/app:1`. The service had the digests of `history`, and the registry answers the
 /// lookups in order with a digest or `down`. Returns the new digest, and whether there is a warning.
 fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (String, bool) {
+    deploy_with(ResolveImage::Always, history, on_nodes, registry)
+}
+
+/// Deploys from the node that has the first image, as a Compose file is. No registry may be asked.
+fn deploy_without_pull(history: &[&str], on_nodes: &[&NodeImage]) -> String {
+    let (digest, has_warning) = deploy_with(ResolveImage::Missing, history, on_nodes, &[]);
+    assert!(!has_warning);
+    digest
+}
+
+fn deploy_with(
+    resolve: ResolveImage,
+    history: &[&str],
+    on_nodes: &[&NodeImage],
+    registry: &[&str],
+) -> (String, bool) {
     let mut state = nodes();
     let mut reported = ReportedState::default();
     for digest in history {
@@ -163,7 +185,11 @@ fn deploy(history: &[&str], on_nodes: &[&NodeImage], registry: &[&str]) -> (Stri
     for (node, image) in [A, B].into_iter().zip(on_nodes) {
         reported.set_images(node, vec![(*image).clone()]);
     }
-    let version = find(&state, &reported, &web("me/app:1"), ResolveImage::Always);
+    let version = find(&state, &reported, &web("me/app:1"), resolve, Some(A));
+    assert!(
+        !registry.is_empty() || version.lookups().is_empty(),
+        "the registry was asked"
+    );
     let answers = registry.iter().map(|it| match *it {
         "down" => RegistryAnswer::Failed {
             reason: "no route".to_owned(),
@@ -252,4 +278,66 @@ fn the_registry_shows_whether_the_containerd_store_has_pulled_an_image() {
 fn an_image_with_a_new_name_counts_as_built() {
     let renamed = image("me/app:1 other/app@sha256:d1", "sha256:01", 1);
     assert_eq!(deploy(&[], &[&renamed], &["d2"]), ("01".into(), true));
+}
+
+/// Version `number` of `me/app:1`, which a user has pulled.
+fn pulled(number: u64) -> NodeImage {
+    let names = format!("me/app:1 me/app@sha256:d{number}");
+    image(&names, &format!("sha256:0{number}"), number)
+}
+
+#[test]
+fn a_compose_file_asks_the_registry_only_for_a_missing_image() {
+    assert_eq!(deploy_without_pull(&[], &[&pulled(1)]), "d1");
+    assert_eq!(deploy_without_pull(&["d1"], &[&copy(&pulled(1))]), "d1");
+    assert_eq!(deploy_without_pull(&["d1"], &[]), "d1");
+
+    let missing = deploy_with(ResolveImage::Missing, &[], &[], &["d2"]);
+    assert_eq!(missing, ("d2".into(), false));
+}
+
+#[test]
+fn a_pull_on_the_deploying_node_rolls_out() {
+    let in_use = copy(&pulled(1));
+    assert_eq!(deploy_without_pull(&["d1"], &[&pulled(2), &in_use]), "d2");
+
+    // Neither a pull on another node counts, nor one that skep has made for another service.
+    assert_eq!(deploy_without_pull(&["d1"], &[&in_use, &pulled(2)]), "d1");
+    let for_other_service = copy(&pulled(2));
+    assert_eq!(
+        deploy_without_pull(&["d1"], &[&for_other_service, &in_use]),
+        "d1"
+    );
+}
+
+#[test]
+fn an_old_pull_on_the_deploying_node_is_no_downgrade() {
+    let in_use = copy(&pulled(2));
+    assert_eq!(deploy_without_pull(&["d2"], &[&pulled(1), &in_use]), "d2");
+    assert_eq!(deploy_without_pull(&["d2"], &[&pulled(1)]), "d2");
+
+    let tagged_again = NodeImage {
+        tagged: WallTime(u64::MAX),
+        ..pulled(1)
+    };
+    assert_eq!(
+        deploy_without_pull(&["d2"], &[&tagged_again, &in_use]),
+        "d1"
+    );
+}
+
+#[test]
+fn a_build_on_any_node_rolls_out_without_a_pull() {
+    let [one, two] = [1, 2].map(|it| image("me/app:1", &format!("sha256:0{it}"), it));
+    assert_eq!(deploy_without_pull(&["01"], &[&one, &two]), "02");
+}
+
+#[test]
+fn the_digest_of_the_registry_is_no_newer_version() {
+    let mut stored = pulled(1);
+    stored.unconfirmed_digest = Some("sha256:d1".to_owned());
+    assert_eq!(
+        deploy(&["01"], &[&stored], &["d1", "d1"]),
+        ("01".into(), false)
+    );
 }

@@ -92,7 +92,6 @@ pub(crate) fn deploy(spec: StackSpec, git: Option<GitDeployment>) -> Command {
     let stack = Box::new(StackRequest {
         spec,
         resolve_image: ResolveImage::Never,
-        own_images: Vec::new(),
         git,
     });
     Command::DeployStack { stack }

@@ -11,7 +11,6 @@ use crate::build::{Context, Dockerfile};
 use crate::connection::Client;
 use crate::error::Error;
 use common::container::{Access, MountSource};
-use common::image::ResolveImage;
 use common::secret::Secret;
 use common::stack::git::{GitDeployment, GitOrigin, GitSource};
 use compose::Loaded;
@@ -150,7 +149,6 @@ impl Checkout {
         };
         let options = DeployOptions {
             prune: true,
-            resolve_image: ResolveImage::Changed,
             git: Some(git),
             ..DeployOptions::default()
         };

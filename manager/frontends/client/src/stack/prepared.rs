@@ -55,8 +55,6 @@ pub struct PreparedStack {
     client: Client,
     spec: StackSpec,
     remarks: Vec<PathRemark>,
-    /// The images that a commit builds. They get their newest version, although the others stay.
-    own_images: Vec<ImageRef>,
     options: DeployOptions,
 }
 
@@ -84,7 +82,7 @@ impl Default for DeployOptions {
         DeployOptions {
             prune: false,
             is_partial: false,
-            resolve_image: ResolveImage::Always,
+            resolve_image: ResolveImage::Missing,
             image_share: None,
             git: None,
         }
@@ -142,18 +140,10 @@ impl Client {
             file,
         };
 
-        let with_build = loaded
-            .project
-            .services
-            .values()
-            .filter(|it| it.build.is_some() && options.git.is_some());
         Ok(PreparedStack {
             client: self.clone(),
             spec,
             remarks: specs.remarks,
-            own_images: with_build
-                .map(|it| it.task.container.image.clone())
-                .collect(),
             options,
         })
     }
@@ -308,7 +298,6 @@ impl PreparedStack {
         Box::new(StackRequest {
             spec: self.spec.clone(),
             resolve_image: self.options.resolve_image,
-            own_images: self.own_images.clone(),
             git: self.options.git.clone(),
         })
     }

@@ -24,6 +24,12 @@ use common::image::ResolveImage;
 use common::stack::git::GitSource;
 use compose::Loaded;
 
+/// The values of `--pull`, which has them from `docker compose up`.
+const PULL_POLICIES: &[(&str, ResolveImage)] = &[
+    ("always", ResolveImage::Always),
+    ("missing", ResolveImage::Missing),
+];
+
 /// The help texts are those of `stack deploy`; `describe_plan` replaces them for `stack plan`.
 #[derive(Debug, Args)]
 pub(crate) struct StackFlags {
@@ -32,8 +38,13 @@ pub(crate) struct StackFlags {
     /// Remove services that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
-    /// When to resolve image tags to their newest digest: always, changed (only if a service's
-    /// `image:` is new or changed) or never [default: always, but changed for a repository]
+    /// Get the newest version of each image from its registry. Without this option, only missing
+    /// images are pulled
+    #[arg(long, value_name = "POLICY", num_args = 0..=1, default_missing_value = "always")]
+    #[arg(value_parser = choice(PULL_POLICIES), conflicts_with = "resolve_image")]
+    pull: Option<ResolveImage>,
+    /// When to look up the version of an image, as in Docker Swarm: always, changed (only if a
+    /// service's `image:` is new or changed) or never [default: missing]
     #[arg(long, value_name = "WHEN")]
     #[arg(value_parser = choice(ResolveImage::VALUES))]
     resolve_image: Option<ResolveImage>,
@@ -79,6 +90,7 @@ pub(super) fn describe_plan(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "prune" => flag.help("Include the services that `stack deploy --prune` would remove"),
         "build" => flag.help("Plan to build all images, even if their files have not changed"),
+        "pull" => flag.help("Plan to get the newest version of each image from its registry"),
         "no_build" => flag.help("Plan to build no images"),
         "build_on" | "build_memory" => flag.hide(true),
         "services" => flag.help("Only plan these services and their dependencies"),
@@ -113,7 +125,7 @@ impl StackFlags {
             Some(StackArgument::Name(name)) => self.load_files(client, Some(name))?,
             None => self.load_files(client, None)?,
         };
-        if let Some(resolve_image) = self.resolve_image {
+        if let Some(resolve_image) = self.pull.or(self.resolve_image) {
             project.options.resolve_image = resolve_image;
         }
         project.options.image_share = self.image_share;
