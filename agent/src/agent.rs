@@ -341,7 +341,7 @@ impl Agent {
                 send_if_new(&self.channels.membership, membership);
                 self.save_tasks();
             }
-            SessionEvent::StreamRequested(request) => self.open_stream(request),
+            SessionEvent::StreamRequested(request) => self.open_stream(*request),
             SessionEvent::VolumesHandedOver => self.handed_over.notify_one(),
             SessionEvent::NodeRemoved => {
                 self.leave(None);

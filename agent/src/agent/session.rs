@@ -74,7 +74,7 @@ pub(crate) enum SessionEvent {
     ReportsAcknowledged(u64),
     Membership(Membership),
     ScaledServices(BTreeMap<ServiceId, ScalingMetrics>),
-    StreamRequested(StreamRequest),
+    StreamRequested(Box<StreamRequest>),
     /// The machine may go on with its shutdown.
     VolumesHandedOver,
     NodeRemoved,

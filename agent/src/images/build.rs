@@ -1,13 +1,16 @@
 //! Builds an image at the request of a manager, which sends the context in the same stream.
 
 use super::Images;
+use super::registry::unseal;
 use super::space::NoSpace;
-use crate::engine::docker::BuilderError;
+use crate::engine::docker::{BuildJob, BuilderError};
 use crate::engine::{OperationResult, PullProgress, host};
 use agent_core::container::{ImageRequest, OperationFailure};
 use bytes::Bytes;
 use common::container::ImageShare;
+use common::image::ImageRef;
 use common::image::platform::Platform;
+use common::image::registry::{Registry, RegistryCredentials};
 use proto::{v1, v1::frame};
 use std::io;
 use std::time::Duration;
@@ -30,6 +33,8 @@ struct Interrupted;
 #[derive(Debug, thiserror::Error)]
 enum BuildError {
     #[error(transparent)]
+    BadPlatform(#[from] proto::convert::Malformed),
+    #[error(transparent)]
     NoSpace(#[from] NoSpace),
     #[error(transparent)]
     BaseImage(#[from] BaseImageError),
@@ -50,7 +55,7 @@ impl Images {
     /// Builds the image and returns the last frame. Dropping the future cancels the build.
     pub(crate) async fn build(
         &self,
-        mut options: v1::BuildOptions,
+        options: v1::BuildOptions,
         from_manager: &mut Streaming<v1::Frame>,
         to_manager: &mpsc::Sender<v1::Frame>,
     ) -> frame::Of {
@@ -68,17 +73,27 @@ impl Images {
         };
 
         let build = async {
+            let job = BuildJob {
+                options: &options,
+                platform: options
+                    .platform
+                    .clone()
+                    .map(Platform::try_from)
+                    .transpose()?,
+                logins: options.base_images.iter().filter_map(login).collect(),
+            };
+
             let bases = options
                 .base_images
                 .iter()
                 .filter_map(|it| it.reference.parse().ok());
             let _kept = self.keep(bases.collect()).await;
             Box::pin(self.make_room(0)).await?;
-            Box::pin(self.get_base_images(&mut options, &output)).await?;
+            Box::pin(self.get_base_images(&job, &output)).await?;
 
             // An engine may reject the build before it has read the whole context.
             let image = tokio::select! {
-                built = self.docker.build(&options, context, output) => built?,
+                built = self.docker.build(&job, context, output) => built?,
                 _ = async { tokio::join!(receive(from_manager, pieces), out_of_memory()) } => {
                     return Err(BuildError::OutOfMemory);
                 }
@@ -95,27 +110,22 @@ impl Images {
         }
     }
 
-    /// Gets the base images before the build, because the builder could neither copy them from
-    /// other nodes nor use the cluster's logins.
+    /// Gets the base images before the build, because the builder cannot copy them from other nodes.
     async fn get_base_images(
         &self,
-        options: &mut v1::BuildOptions,
+        job: &BuildJob<'_>,
         output: &mpsc::Sender<String>,
     ) -> Result<(), BaseImageError> {
-        let platform = options
-            .platform
-            .clone()
-            .and_then(|it| Platform::try_from(it).ok());
-        let is_update = std::mem::take(&mut options.pull);
+        let is_update = job.options.pull;
 
-        for base in std::mem::take(&mut options.base_images) {
+        for base in job.options.base_images.clone() {
             let v1::BaseImage { reference, login } = base;
             let Ok(image) = reference.parse() else {
                 continue;
             };
             let request = ImageRequest {
                 image,
-                platform: platform.clone(),
+                platform: job.platform.clone(),
                 is_update,
                 share: ImageShare::Prefer,
             };
@@ -166,6 +176,13 @@ impl Images {
         }
         Ok(())
     }
+}
+
+/// Returns the login for a base image. Without one, the registry may still provide the image.
+fn login(base: &v1::BaseImage) -> Option<(Registry, RegistryCredentials)> {
+    let image: ImageRef = base.reference.parse().ok()?;
+    let login = unseal(&image, base.login.clone()?).ok()?;
+    Some((image.registry(), login))
 }
 
 /// Resolves when the node has too little memory left for a build.

@@ -88,7 +88,10 @@ fn no_space(error: NoSpace) -> OperationFailure {
     }
 }
 
-fn unseal(image: &ImageRef, login: v1::SealedLogin) -> Result<RegistryCredentials, SealingError> {
+pub(super) fn unseal(
+    image: &ImageRef,
+    login: v1::SealedLogin,
+) -> Result<RegistryCredentials, SealingError> {
     let key = SecretsKey::new(&Secret::new(login.key))?;
     key.unseal_login(&image.registry(), &login.sealed.into())
 }

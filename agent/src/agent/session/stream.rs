@@ -506,11 +506,11 @@ impl Session {
             Of::TaskReportsCommitted(number) => SessionEvent::ReportsAcknowledged(number),
             Of::OpenStream(v1::OpenStream { id, request }) => {
                 let manager = manager.to_owned();
-                SessionEvent::StreamRequested(StreamRequest {
+                SessionEvent::StreamRequested(Box::new(StreamRequest {
                     manager,
                     id,
                     request,
-                })
+                }))
             }
             Of::VolumesHandedOver(v1::Empty {}) => SessionEvent::VolumesHandedOver,
             Of::Piece(_) => return Ok(None),

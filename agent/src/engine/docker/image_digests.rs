@@ -171,7 +171,11 @@ pub(super) async fn add_tags(
     add_tag(client, id, &name).await
 }
 
-async fn add_tag(client: &bollard::Docker, id: &str, name: &ImageRef) -> Result<(), Error> {
+pub(super) async fn add_tag(
+    client: &bollard::Docker,
+    id: &str,
+    name: &ImageRef,
+) -> Result<(), Error> {
     let Some((repository, tag)) = name.repository_and_tag() else {
         return Ok(());
     };

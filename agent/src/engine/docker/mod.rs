@@ -51,7 +51,7 @@ use bollard::query_parameters::{
     StopContainerOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, ClientVersion, errors::Error};
-pub(crate) use build::BuilderError;
+pub(crate) use build::{BuildJob, BuilderError};
 use common::image::registry::RegistryCredentials;
 use common::network::{ListeningPorts, external::ExternalContainer};
 use common::task::assignment::Assignment;

@@ -11,6 +11,7 @@ use crate::stack::Checkout;
 use archive::Hasher;
 use common::image::platform::Platform;
 use common::image::{BUILT_FROM_LABEL, ImageRef};
+use common::secret::Secret;
 use common::stack::git::GitSource;
 use futures_util::future::BoxFuture;
 use proto::v1::{self, build_image_request, build_image_response::Of};
@@ -58,6 +59,8 @@ pub struct BuildOptions {
     pub node: Option<String>,
     /// The memory limit of each build step.
     pub memory_bytes: Option<u64>,
+    /// The contents for `RUN --mount=type=secret`, by their IDs.
+    pub secrets: BTreeMap<String, Secret>,
 }
 
 /// The progress of a build on one node.
@@ -121,6 +124,9 @@ impl BuildOptions {
             login: None,
         };
 
+        let secrets = self.secrets.iter();
+        let secrets = secrets.map(|(id, content)| (id.clone(), content.reveal().to_vec()));
+
         let options = v1::BuildOptions {
             tags: self.tags.iter().map(ToString::to_string).collect(),
             dockerfile: context.dockerfile.clone(),
@@ -133,6 +139,7 @@ impl BuildOptions {
             memory_bytes: self.memory_bytes.unwrap_or_default(),
             platform: None,
             base_images: self.base_images(context).iter().map(base_image).collect(),
+            secrets: secrets.collect(),
         };
         let start = v1::BuildStart {
             options: Some(options),

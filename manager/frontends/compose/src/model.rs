@@ -173,6 +173,8 @@ pub struct Build {
     /// Additional names of the image.
     pub tags: Vec<ImageRef>,
     pub network: Option<String>,
+    /// The secrets for `RUN --mount=type=secret`. Their targets are the IDs.
+    pub secrets: Vec<ConfigRef>,
     pub no_cache: bool,
     pub pull: bool,
     /// With `pull_policy: build`, every deployment builds the image.

@@ -3,6 +3,7 @@
 
 pub(super) mod address;
 mod attachments;
+pub(crate) mod build_secret;
 pub(super) mod choices;
 pub(super) mod config_refs;
 mod domains;

@@ -1,5 +1,6 @@
 //! `skep build`: builds an image on the nodes.
 
+use crate::args::build_secret::parse_build_secret;
 use crate::args::pairs::{EnvVar, parse_env, parse_label};
 use crate::error::CliError;
 use crate::terminal::build_log::{BuildDetail, BuildLog};
@@ -9,6 +10,7 @@ use client::build::{BuildOptions, BuildSource, Context, Dockerfile, ImageBuild};
 use common::formats::units::parse_bytes;
 use common::image::ImageRef;
 use common::image::platform::Platform;
+use common::secret::Secret;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
@@ -29,6 +31,9 @@ pub(super) struct Build {
     /// Add a label to the image
     #[arg(long = "label", value_name = "NAME=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Secret for `RUN --mount=type=secret`: id=NAME,src=FILE or id=NAME,env=VARIABLE
+    #[arg(long = "secret", value_name = "SECRET", value_parser = parse_build_secret)]
+    secrets: Vec<(String, Secret)>,
     /// Stop after this build stage
     #[arg(long, value_name = "STAGE")]
     target: Option<String>,
@@ -76,6 +81,7 @@ pub(super) async fn run(client: &Client, given: Build) -> Result<(), CliError> {
         pull: given.pull,
         node: given.build_on,
         memory_bytes: given.memory,
+        secrets: given.secrets.into_iter().collect(),
     };
     let detail = if given.quiet {
         BuildDetail::ImageIds

@@ -1,17 +1,20 @@
 //! Selects the images that a stack builds before its deployment, and their order.
 
+use super::prepared::read_content;
 use crate::build::{BuildOptions, BuildSource, Context, Dockerfile, ImageBuild};
 use crate::connection::Client;
 use crate::error::Error;
 use crate::event::Event;
 use crate::views::convert_all;
+use common::config::ConfigKind;
 use common::image::{ImageRef, NodeImage};
+use common::secret::Secret;
 use common::stack::git::{BadGitSource, GitSource};
 use compose::Loaded;
 use compose::model::Build;
 use compose::spec::{BuildMode, DueBuild};
 use proto::v1;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Which images a stack builds before its deployment, and on which node.
@@ -56,9 +59,15 @@ impl Client {
             self.report(Event::ImageIsPulled(image.clone()));
         }
 
+        let with_secrets = |due: DueBuild<'_>| {
+            let mut build = image_build(due, options)?;
+            build.options.secrets = read_secrets(loaded, due.build)?;
+            Ok::<_, Error>(build)
+        };
+
         let mut pending = Vec::new();
         for due in builds.due {
-            pending.push((image_build(due, options)?, true));
+            pending.push((with_secrets(due)?, true));
         }
         let own_images: Vec<&ImageRef> = builds.due_if_changed.iter().map(|it| it.image).collect();
         for due in builds.due_if_changed {
@@ -74,7 +83,7 @@ impl Client {
                 continue;
             }
 
-            let build = image_build(due, options)?;
+            let build = with_secrets(due)?;
             let digest = build.digest()?;
             let has_changed = current.iter().any(|it| !it.built_from.contains(&digest));
 
@@ -164,6 +173,20 @@ pub(super) fn digest_of_build(image: &ImageRef, build: &Build) -> Result<String,
     image_build(due, &StackBuildOptions::default())?.digest()
 }
 
+/// Returns the contents of a build's secrets, by the IDs that the Dockerfile uses.
+fn read_secrets(loaded: &Loaded, build: &Build) -> Result<BTreeMap<String, Secret>, Error> {
+    let mut secrets = BTreeMap::new();
+    for used in &build.secrets {
+        // The loader refuses a secret that is not defined, or that has no content here.
+        let defined = loaded.project.secrets.get(&used.source);
+        if let Some(content) = defined.and_then(|it| it.content.as_ref()) {
+            let content = read_content(ConfigKind::Secret, content)?;
+            secrets.insert(used.target.clone(), Secret::new(content.to_vec()));
+        }
+    }
+    Ok(secrets)
+}
+
 fn open_context(build: &Build) -> Result<Context, Error> {
     Context::open(&build.context, dockerfile(build, &build.context))
 }
@@ -204,6 +227,7 @@ fn image_build(due: DueBuild<'_>, options: &StackBuildOptions) -> Result<ImageBu
         pull: build.pull,
         node: options.node.clone(),
         memory_bytes: options.memory_bytes,
+        secrets: BTreeMap::new(),
     };
 
     Ok(ImageBuild { source, options })

@@ -231,7 +231,7 @@ impl Client {
                 continue;
             }
 
-            let plaintext = read(config.kind, &config.content)?;
+            let plaintext = read_content(config.kind, &config.content)?;
             let mut header = ConfigHeader {
                 kind: config.kind,
                 name: config.name,
@@ -349,7 +349,10 @@ fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(encoded.expect("it has only texts, numbers and bytes"))
 }
 
-fn read(kind: ConfigKind, content: &Content) -> Result<Zeroizing<Vec<u8>>, Error> {
+pub(super) fn read_content(
+    kind: ConfigKind,
+    content: &Content,
+) -> Result<Zeroizing<Vec<u8>>, Error> {
     match content {
         Content::File(path) if kind == ConfigKind::Secret => read_secret_file(path, None),
         Content::File(path) => configs::read_file(kind, path),

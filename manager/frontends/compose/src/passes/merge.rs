@@ -26,7 +26,7 @@ const SERVICE_LISTS: &[(&str, ListMergeRule)] = &[
     ("volumes devices", Key(|node| text_at(node, "target"))),
     ("env_file", Key(|node| text_at(node, "path"))),
     (
-        "secrets",
+        "secrets build.secrets",
         Key(|node| text_at(node, "target").or(text_at(node, "source"))),
     ),
     ("configs", Key(config_key)),

@@ -29,6 +29,12 @@ pub(crate) fn check(tree: &YamlNode, report: &Report) {
                 check_defined(tree, "secrets", name, secret.at, report);
             }
         }
+        for secret in secrets_of_build(service) {
+            if let Some(name) = secret.as_text() {
+                check_defined(tree, "secrets", name, secret.at, report);
+                check_has_content(tree, name, secret.at, report);
+            }
+        }
     }
 }
 
@@ -44,6 +50,26 @@ pub(super) fn secrets_of_domains(service: &YamlNode) -> impl Iterator<Item = &Ya
         let keys = [("tls", "secret"), ("auth", "basic")].into_iter();
         keys.filter_map(|(section, key)| route.get(section)?.get(key))
     })
+}
+
+/// Returns the values in `build` that name secrets.
+pub(super) fn secrets_of_build(service: &YamlNode) -> impl Iterator<Item = &YamlNode> {
+    let build = service.get("build").into_iter();
+    let secrets = build.flat_map(|it| it.list_at("secrets"));
+    secrets.filter_map(|it| it.get("source"))
+}
+
+/// A build gets its secrets from the client, which cannot read those of the cluster.
+fn check_has_content(tree: &YamlNode, name: &str, at: Position, report: &Report) {
+    let Some(secret) = tree.get("secrets").and_then(|it| it.get(name)) else {
+        return;
+    };
+
+    if secret.get("file").is_none() && secret.get("environment").is_none() {
+        let text = format!("a build cannot use the secret {}", quote(name));
+        let hint = "give the secret a `file` or an `environment`";
+        report.error(Fault::new(at, text).hint(hint));
+    }
 }
 
 fn check_defined(tree: &YamlNode, kind: &str, name: &str, at: Position, report: &Report) {

@@ -3,7 +3,7 @@
 //! Removes the other services from the tree, and then the networks, volumes, configs and secrets
 //! that no remaining service uses.
 
-use super::references::{routes, secrets_of_domains};
+use super::references::{routes, secrets_of_build, secrets_of_domains};
 use crate::problem::{Fault, Report, quote};
 use crate::source::Position;
 use crate::yaml::node::{Map, YamlNode, parse_bool};
@@ -245,7 +245,9 @@ pub(crate) fn drop_unused(tree: &mut YamlNode) {
                 .extend(sources.map(str::to_owned));
         }
 
-        let secrets = secrets_of_domains(service).filter_map(YamlNode::as_text);
+        let secrets = secrets_of_domains(service)
+            .chain(secrets_of_build(service))
+            .filter_map(YamlNode::as_text);
         used.entry("secrets")
             .or_default()
             .extend(secrets.map(str::to_owned));

@@ -24,10 +24,12 @@ const TOP: &[(&str, Rule)] = &[
 
 const RESOURCE: &[(&str, Rule)] = &[("labels", pairs), ("driver_opts", pairs)];
 
+const BUILD: &[(&str, Rule)] = &[("args", pairs), ("labels", pairs), ("secrets", sources)];
+
 const SERVICE: &[(&str, Rule)] = &[
     ("build", |node, report| {
         text_under("context", node);
-        apply(node, report, &[("args", pairs), ("labels", pairs)]);
+        apply(node, report, BUILD);
     }),
     ("environment", pairs),
     ("labels", pairs),

@@ -101,6 +101,7 @@ fn build(service: &Fields<'_>, fields: &Fields<'_>) -> Option<Build> {
         platforms: fields.parsed_list("platforms", str::parse),
         tags: fields.parsed_list("tags", str::parse),
         network: fields.non_empty_text("network"),
+        secrets: config_refs(fields, "secrets"),
         no_cache: fields.is_set("no_cache"),
         pull: fields.is_set("pull"),
         is_always_due: service.text("pull_policy").as_deref() == Some("build"),

@@ -206,6 +206,7 @@ static BUILD: Object = object("`build`").with(&[
         Value,
     ),
     ("no_cache pull", Flag),
+    ("secrets", List(&CONFIG_REF)),
     (
         "additional_contexts",
         Ignored("copy the files into the context"),
@@ -225,7 +226,10 @@ static BUILD: Object = object("`build`").with(&[
     ("isolation", Ignored(WINDOWS)),
     ("no_cache_filter", Ignored("use `no_cache` for all stages")),
     ("provenance sbom", Ignored("images have no attestations")),
-    ("secrets ssh", Ignored("builds have no access to secrets")),
+    (
+        "ssh",
+        Ignored("pass the key as one of the build's `secrets`"),
+    ),
 ]);
 
 static CONFIG_REF: Object =
