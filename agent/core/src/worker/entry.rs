@@ -165,7 +165,10 @@ impl Entry {
         if let Some(reason) = &self.put_off
             && observation.state <= TaskState::Starting
         {
-            if matches!(self.container, ContainerStatus::Created(_)) {
+            if matches!(
+                self.container,
+                ContainerStatus::Created(_) | ContainerStatus::Starting(_)
+            ) {
                 observation.state = TaskState::Starting;
                 observation.message.clone_from(reason);
             } else if self.container == ContainerStatus::None {
@@ -629,6 +632,9 @@ impl Entry {
                     self.container = ContainerStatus::Starting(id.clone());
                 }
 
+                if failure != OperationFailure::AlreadyExited {
+                    self.put_off = Some(failure.to_string());
+                }
                 self.is_uncertain = true;
                 return Some(Action::List);
             }

@@ -12,14 +12,11 @@
 //! later membership of the same machine does not remove them either.
 
 use super::convert::NODE_LABEL;
-use super::error::{Context, operation_failure};
-use super::{Docker, allow_missing, volume_files};
+use super::{Docker, allow_missing, image_digests, volume_files};
 use crate::engine::{EngineResult, OperationResult};
 use agent_core::start_check::check_image_volumes;
 use archive::Digest;
-use bollard::query_parameters::{
-    InspectImageOptions, ListVolumesOptionsBuilder, RemoveVolumeOptions,
-};
+use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
 use common::NodeId;
 use common::task::assignment::Assignment;
 use std::collections::HashMap;
@@ -40,14 +37,8 @@ pub(super) async fn name_volumes(
         return Ok(named);
     }
 
-    let inspected = client
-        .inspect_image(image, None::<InspectImageOptions>)
-        .await;
-    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
-    let of_image = inspected
-        .config
-        .and_then(|it| it.volumes)
-        .unwrap_or_default();
+    let config = image_digests::config(client, image).await?;
+    let of_image = config.volumes.unwrap_or_default();
     check_image_volumes(assignment, &of_image)?;
     named.add_image_volumes(of_image);
 

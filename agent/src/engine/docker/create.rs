@@ -2,14 +2,14 @@
 
 use super::error::{Context, operation_failure};
 use super::health_checks::{StartIntervals, health_config};
-use super::{bridge_networks, convert, engine_unreachable, look_into};
+use super::{bridge_networks, convert, engine_unreachable, image_digests, look_into};
 use crate::engine::mount_namespace::prefer_host_namespace;
 use crate::engine::{
     EngineError, EngineResult, NetworkAttachments, OperationResult, Owner, resolv_conf,
 };
 use agent_core::container::{ContainerId, OperationFailure};
 use bollard::models::{HostConfig, Volume, VolumeCreateRequest};
-use bollard::query_parameters::{CreateContainerOptionsBuilder, InspectImageOptions};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
 use common::container::{ContainerSpec, MountSource};
 use common::task::assignment::Assignment;
 use common::volume::{VolumeKind, bound_folder};
@@ -228,10 +228,6 @@ async fn entrypoint(
         return Ok(none);
     }
 
-    let inspected = client
-        .inspect_image(image, None::<InspectImageOptions>)
-        .await;
-    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
-    let own = inspected.config.and_then(|it| it.entrypoint);
+    let own = image_digests::config(client, image).await?.entrypoint;
     Ok(own.filter(|it| !it.is_empty()).unwrap_or(none))
 }

@@ -23,6 +23,9 @@ pub(super) fn engine_error(address: &str, error: &Error) -> EngineError {
         Error::DockerResponseServerError { message, .. } => EngineError::Refused {
             detail: shortened(message),
         },
+        Error::JsonDataError { .. } | Error::JsonSerdeError { .. } => EngineError::Refused {
+            detail: undecodable(error),
+        },
         Error::RequestTimeoutError => EngineError::Unresponsive {
             detail: "no answer in time".to_owned(),
         },
@@ -58,15 +61,29 @@ fn with_causes(error: &Error) -> String {
     text
 }
 
+fn undecodable(error: &Error) -> String {
+    shortened(&format!("skep cannot decode the engine's answer: {error}"))
+}
+
+/// Converts an error that is not the engine's own. Asking again helps only if there was no answer.
+fn failure_without_status(error: &Error) -> OperationFailure {
+    match error {
+        Error::JsonDataError { .. } | Error::JsonSerdeError { .. } => OperationFailure::Refused {
+            detail: undecodable(error),
+        },
+        other => OperationFailure::EngineUnreachable {
+            detail: shortened(&with_causes(other)),
+        },
+    }
+}
+
 pub(super) fn operation_failure(context: Context, error: &Error) -> OperationFailure {
     let Error::DockerResponseServerError {
         status_code,
         message,
     } = error
     else {
-        return OperationFailure::EngineUnreachable {
-            detail: shortened(&with_causes(error)),
-        };
+        return failure_without_status(error);
     };
 
     if let Some(path) = missing_bind_source(message) {
@@ -238,11 +255,7 @@ pub(super) fn pull_failure(registry: &Registry, error: &Error) -> OperationFailu
             message,
         } => (*status_code, message),
         Error::DockerStreamError { error } => (0, error),
-        other => {
-            return OperationFailure::EngineUnreachable {
-                detail: shortened(&with_causes(other)),
-            };
-        }
+        other => return failure_without_status(other),
     };
 
     let by_status = || match status_code {
@@ -429,6 +442,15 @@ mod tests {
                 "{words}"
             );
         }
+    }
+
+    #[test]
+    fn an_answer_that_cannot_be_decoded_fails_the_task() {
+        let err = serde_json::from_str::<u8>("{}").unwrap_err();
+        let error = Error::JsonSerdeError { err };
+
+        let failure = operation_failure(Context::Create, &error);
+        assert_matches!(failure, OperationFailure::Refused { detail } if detail.contains("expected u8"));
     }
 
     #[test]

@@ -5,12 +5,12 @@
 //! `app:sha256-5e0b…`.
 
 use super::Docker;
-use super::error::pull_failure;
+use super::error::{Context, operation_failure, pull_failure};
 use super::login::credentials;
-use crate::engine::{EngineError, EngineResult};
+use crate::engine::{EngineError, EngineResult, OperationResult};
 use agent_core::container::OperationFailure;
 use bollard::errors::Error;
-use bollard::models::ImageInspect;
+use bollard::models::{ImageConfig, ImageInspect};
 use bollard::query_parameters::{InspectImageOptions, TagImageOptionsBuilder};
 use common::image::registry::{Registry, RegistryCredentials};
 use common::image::{ImageRef, NodeImage};
@@ -142,6 +142,14 @@ pub(super) async fn inspect(
         })),
         image => image.map(Some),
     }
+}
+
+/// Returns the configuration of an image for a new container. Unlike [`inspect`], this fails if the
+/// engine cannot describe the image: data in a `VOLUME` that skep does not know would be lost.
+pub(super) async fn config(client: &bollard::Docker, name: &str) -> OperationResult<ImageConfig> {
+    let inspected = Box::pin(client.inspect_image(name, None::<InspectImageOptions>)).await;
+    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
+    Ok(inspected.config.unwrap_or_default())
 }
 
 /// Names an image. If the reference has a digest, its tag may already belong to a newer version.

@@ -8,8 +8,7 @@ use archive::Digest;
 use bollard::errors::Error;
 use bollard::models::SystemInfo;
 use bollard::query_parameters::{
-    ExportImageOptions, ImportImageOptionsBuilder, InspectImageOptions, ListImagesOptions,
-    RemoveImageOptions,
+    ExportImageOptions, ImportImageOptionsBuilder, ListImagesOptions, RemoveImageOptions,
 };
 use bytes::Bytes;
 use common::image::ImageRef;
@@ -54,10 +53,7 @@ impl Docker {
         let mut stored = Vec::new();
         for image in images {
             // An image may have been removed since.
-            let Ok(image) = self
-                .quickly(client.inspect_image(&image.id, None::<InspectImageOptions>))
-                .await
-            else {
+            let Ok(Some(image)) = self.quickly(inspect(&client, &image.id)).await else {
                 continue;
             };
             let layers = image.root_fs.and_then(|it| it.layers).unwrap_or_default();
@@ -202,7 +198,7 @@ async fn load(
 
 /// Removes an image unless it has a name. The engine may have had an equal image before.
 async fn remove_unnamed(client: &bollard::Docker, id: &str) {
-    let Ok(image) = client.inspect_image(id, None::<InspectImageOptions>).await else {
+    let Ok(Some(image)) = inspect(client, id).await else {
         return;
     };
     if image.repo_tags.unwrap_or_default().is_empty() {

@@ -16,6 +16,8 @@ pub(crate) fn parse_build_secret(text: &str) -> Result<(String, Secret), Invalid
     let id = id.ok_or(Invalid::Expected("id=NAME"))?;
     let from_variable = || std::env::var_os(variable.as_ref().unwrap_or(&id));
     let content = from_file.or_else(|| Some(from_variable()?.into_vec()));
-    let content = content.ok_or(Invalid::Expected("src=FILE, or env= with a variable that is set"))?;
+    let content = content.ok_or(Invalid::Expected(
+        "src=FILE, or env= with a variable that is set",
+    ))?;
     Ok((id, Secret::new(content)))
 }
