@@ -12,6 +12,7 @@ use crate::config::ConfigRef;
 use crate::image::ImageRef;
 use crate::image::platform::Platform;
 use crate::name::Name;
+use crate::network::ExposedPort;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,6 +83,10 @@ pub struct ContainerSpec {
     pub read_only: bool,
     #[serde(default)]
     pub network: ContainerNetwork,
+    /// The ports that the container declares, besides those of its image. A proxy such as Traefik
+    /// reads them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exposed: Vec<ExposedPort>,
     #[serde(default)]
     pub dns: Dns,
     /// Host names and their addresses for `/etc/hosts`.
@@ -126,6 +131,7 @@ impl ContainerSpec {
             stdin_open: false,
             read_only: false,
             network: ContainerNetwork::default(),
+            exposed: Vec::new(),
             dns: Dns::default(),
             extra_hosts: BTreeMap::new(),
             logging: None,

@@ -7,11 +7,13 @@ use crate::v1::mount::bind;
 use crate::v1::{self, Empty, StringList, health_check, host_address, kernel, mount, probe};
 use common::container::*;
 use common::image::platform::Platform;
+use common::network::ExposedPort;
 
 same_messages! {
     "container": ContainerSpec;
     "platform": Platform;
     default "dns": Dns;
+    "exposed": ExposedPort;
     "logging": Logging;
     "health": Probe;
     default "kernel": Kernel;

@@ -51,6 +51,7 @@ const COMPOSE_KEYS: &[(&str, &str)] = &[
     ("task.container.env", "environment"),
     ("task.container.groups", "group_add"),
     ("task.container.health", "healthcheck"),
+    ("task.container.exposed[", ".protocol"),
     ("task.container.image_share", "x-image-share"),
     ("task.container.kernel.capabilities_added", "cap_add"),
     ("task.container.kernel.capabilities_dropped", "cap_drop"),

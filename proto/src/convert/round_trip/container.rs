@@ -9,6 +9,7 @@ use common::container::{
     PullPolicy, Recursion, Swap, TmpfsMount, Ulimit, UserNamespace, UtsNamespace, VolumeMount,
 };
 use common::image::platform::Platform;
+use common::network::{ExposedPort, Protocol};
 use std::time::Duration;
 
 fn mounts() -> Vec<Mount> {
@@ -121,6 +122,11 @@ pub(super) fn full_container() -> ContainerSpec {
         env: words("A=1 B="),
         labels: labels(&[("a", "b")]),
         annotations: labels(&[("c", "d")]),
+        exposed: vec![ExposedPort {
+            first: 80,
+            last: 81,
+            protocol: Protocol::Udp,
+        }],
         hostname: Some("h".to_owned()),
         domain_name: Some("example.org".to_owned()),
         workdir: Some("/w".to_owned()),

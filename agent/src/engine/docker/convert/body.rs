@@ -16,7 +16,7 @@ use common::container::{
 };
 use common::task::assignment::Assignment;
 use common::{network::Port, service::STACK_LABEL, service::TaskSpec};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 pub(in crate::engine::docker) fn container(
@@ -24,7 +24,6 @@ pub(in crate::engine::docker) fn container(
     assignment: &Assignment,
 ) -> ContainerCreateBody {
     let spec = &assignment.spec.container;
-    let ports: Vec<String> = assignment.spec.host_ports.iter().map(exposed).collect();
 
     ContainerCreateBody {
         image: Some(spec.image.as_given().to_owned()),
@@ -43,7 +42,7 @@ pub(in crate::engine::docker) fn container(
         stdin_once: assignment.is_one_off().then_some(true),
         stop_signal: spec.stop_signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop_grace)),
-        exposed_ports: non_empty(&ports),
+        exposed_ports: non_empty(&exposed_ports(&assignment.spec)),
         host_config: Some(HostConfig {
             network_mode: network_mode(assignment),
             ..host_config(&assignment.spec)
@@ -133,6 +132,15 @@ fn hosts(spec: &ContainerSpec) -> Vec<String> {
         })
     });
     pairs.collect()
+}
+
+fn exposed_ports(task: &TaskSpec) -> Vec<String> {
+    let mut ports: BTreeSet<String> = task.host_ports.iter().map(exposed).collect();
+    for range in &task.container.exposed {
+        let protocol = range.protocol.as_str();
+        ports.extend((range.first..=range.last).map(|it| format!("{it}/{protocol}")));
+    }
+    ports.into_iter().collect()
 }
 
 fn exposed(port: &Port) -> String {

@@ -6,7 +6,8 @@ use crate::problem::quote;
 use crate::spec::stack::stack_labels;
 use common::ConfigId;
 use common::config::{self, CONFIG_MODE_DEFAULT, ConfigKind};
-use common::container::{ContainerSpec, DockerApi};
+use common::container::{ContainerNetwork, ContainerSpec, DockerApi};
+use common::network::ExposedPort;
 use common::service::TaskSpec;
 use common::service::constraint::Constraint;
 use common::service::update::UpdateOrder;
@@ -64,9 +65,31 @@ impl ServiceConverter<'_> {
             labels: stack_labels(self.loaded, &given.labels),
             mounts: self.mounts(),
             network: self.container_network(),
+            exposed: self.exposed_ports(),
             config_refs: self.config_refs(),
             ..given.clone()
         }
+    }
+
+    /// Returns the ports of `expose` and the targets of `ports`.
+    fn exposed_ports(&self) -> Vec<ExposedPort> {
+        // The engine refuses them for a container in the network of another one.
+        if matches!(self.container_network(), ContainerNetwork::Service(_)) {
+            return Vec::new();
+        }
+
+        let mut exposed = self.service.expose.clone();
+        for port in &self.service.ports {
+            let target = ExposedPort {
+                first: port.target,
+                last: port.target,
+                protocol: port.protocol,
+            };
+            if !exposed.contains(&target) {
+                exposed.push(target);
+            }
+        }
+        exposed
     }
 
     fn config_refs(&self) -> Vec<config::ConfigRef> {
