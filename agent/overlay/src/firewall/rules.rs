@@ -30,12 +30,12 @@ use nix::libc::{
 };
 
 /// Connection mark for published ports, if the connection came in through another node. The lower
-/// half is that node's number.
-pub(crate) const INGRESS_NODE_MARK: u32 = 0x736b_0000;
+/// half is that node's number. The bits of `0xff0000` stay clear, because Tailscale uses them.
+pub(crate) const INGRESS_NODE_MARK: u32 = 0x7300_0000;
 /// Connection mark for published ports, if the connection came in through this node.
-pub(crate) const LOCAL_INGRESS_MARK: u32 = 0x736a_0000;
+pub(crate) const LOCAL_INGRESS_MARK: u32 = 0x7200_0000;
 /// Matches both marks.
-pub(crate) const INGRESS_MARK_MASK: u32 = 0xfffe_0000;
+pub(crate) const INGRESS_MARK_MASK: u32 = 0xfeff_0000;
 pub(crate) const INGRESS_NODE_MASK: u32 = 0xffff_0000;
 
 // Each priority is 10 below that of the table in iptables, so skep's chains come before Docker's.
