@@ -239,7 +239,8 @@ impl ExpiringAddress {
     fn write(&self) -> Attributes {
         let lifetime = self.lifetime_seconds.to_ne_bytes();
         // The preferred and the valid lifetime, and two times that only the kernel sets.
-        let times = [lifetime, lifetime, [0; 4], [0; 4]].concat();
+        // Without a preferred lifetime, Avahi does not announce the address as the machine's own.
+        let times = [[0; 4], lifetime, [0; 4], [0; 4]].concat();
         self.address
             .write()
             .put(IFA_LABEL, &self.label)
