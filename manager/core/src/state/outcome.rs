@@ -76,8 +76,8 @@ pub enum Conflict {
     )]
     SubnetTakenByPreviousVersion { name: Name, subnet: Subnet },
     #[error(
-        "{name}: port {port}/{} is already published by {owner}; publish another port, or remove \
-         this one from {owner} first",
+        "{name}: port {port}/{} is already published by {owner} on all nodes; publish another \
+         port, or give both ports `mode: host` and run the services on different nodes",
         protocol.as_str()
     )]
     PortTaken {

@@ -473,8 +473,9 @@ fn an_ingress_port_belongs_to_one_service() {
     let error = world
         .deploy("shop", vec![a(), b.clone()], vec![])
         .expect_err("both publish the port");
-    let expected = "shop_b: port 80/tcp is already published by shop_a; publish another port, or \
-                    remove this one from shop_a first";
+    let expected = "shop_b: port 80/tcp is already published by shop_a on all nodes; publish \
+                    another port, or give both ports `mode: host` and run the services on \
+                    different nodes";
     assert_eq!(error, expected);
     let own = published("own", &[(80, Host)]);
     let created =
