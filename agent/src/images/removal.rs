@@ -60,7 +60,10 @@ async fn remove_all(
 /// Returns the free space, or 0 if it is unknown. It shows how much a removal frees: images share
 /// layers, so the sum of their sizes would be too large.
 async fn free_bytes(docker: &Docker) -> u64 {
-    docker.free_space().await.map_or(0, |it| it.bytes)
+    docker
+        .free_space_for_images()
+        .await
+        .map_or(0, |it| it.bytes)
 }
 
 /// Returns the names of an image that must be removed, and last its ID if the whole image is

@@ -140,7 +140,7 @@ async fn export(
             survey.push(piece?, &mut converted).map_err(useless)?;
         }
         layers = survey.layer_files(&layers).map_err(useless)?;
-    } else if let Ok(free) = docker.free_space().await {
+    } else if let Ok(free) = docker.free_space_for_images().await {
         // The classic store writes the export to its disk first.
         space::check_free(&free, image.bytes)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;

@@ -53,7 +53,7 @@ impl Images {
         let bytes = missing_bytes.saturating_mul(COPIES);
         Box::pin(self.remove_unused(bytes)).await;
 
-        match self.docker.free_space().await {
+        match self.docker.free_space_for_images().await {
             Ok(free) => check_free(&free, bytes),
             // If the free space is unknown, the engine reports a full disk.
             Err(_) => Ok(()),
@@ -62,7 +62,8 @@ impl Images {
 
     /// Resolves when only the reserve is free, so that a pull can be cancelled.
     pub(super) async fn until_full(&self) -> NoSpace {
-        let Ok(FreeSpace { folder, .. }) = Box::pin(self.docker.free_space()).await else {
+        let Ok(FreeSpace { folder, .. }) = Box::pin(self.docker.free_space_for_images()).await
+        else {
             return std::future::pending().await;
         };
 
@@ -89,7 +90,7 @@ impl Images {
         let wanted = self.free_bytes_min.saturating_add(bytes);
         let is_low = async || {
             self.docker
-                .free_space()
+                .free_space_for_images()
                 .await
                 .is_ok_and(|it| it.bytes < wanted)
         };

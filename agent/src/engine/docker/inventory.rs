@@ -1,5 +1,6 @@
 //! Lists the images of the engine, and removes them.
 
+use super::image_folder::image_folder;
 use super::image_version::version;
 use super::{Docker, allow_missing, image_digests};
 use crate::engine::{EngineError, EngineResult};
@@ -87,6 +88,13 @@ impl Docker {
     }
 
     /// Returns the free space of the disk where the engine stores images.
+    pub(crate) async fn free_space_for_images(&self) -> EngineResult<FreeSpace> {
+        let client = self.client().await?;
+        let info = self.quickly(Box::pin(client.info())).await?;
+        FreeSpace::of(image_folder(&info))
+    }
+
+    /// Returns the free space of the engine's data root, which has the volumes.
     pub(crate) async fn free_space(&self) -> EngineResult<FreeSpace> {
         let client = self.client().await?;
         let info = self.quickly(Box::pin(client.info())).await?;
@@ -126,7 +134,6 @@ impl Docker {
 pub(crate) struct FreeSpace {
     pub(crate) bytes: u64,
     pub(crate) total_bytes: u64,
-    /// The engine's data root.
     pub(crate) folder: PathBuf,
 }
 

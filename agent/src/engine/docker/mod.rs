@@ -17,6 +17,7 @@ mod firewall_backend;
 mod health_checks;
 mod image_digests;
 mod image_flush;
+mod image_folder;
 mod image_version;
 mod images;
 mod inventory;
