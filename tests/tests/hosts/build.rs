@@ -4,6 +4,8 @@ use tests::cluster::{
     WAIT_LIMIT, assert_no_errors, boot, containers, form, read_in_containers, skep,
 };
 use tests::hosts::{Engine, Lab, binary};
+use tests::images::testbox;
+use tests::registry::Registry;
 
 const FOLDER: &str = "/root/shop";
 const COMPOSE: &str = "
@@ -75,6 +77,41 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
     );
 }
 
+/// BuildKit asks the registry for these bases by itself, so it needs the cluster's login.
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_base_can_have_a_digest_or_another_platform() {
+    let lab = boot("build-bases", 2);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    let registry = Registry::new(&lab);
+    registry.push(&testbox("rasp1:5000/base:1"));
+    let foreign = testbox("rasp1:5000/foreign:1").layer("bits", "32");
+    registry.push(&foreign.architecture("arm"));
+    registry.skep_login(host).ok();
+
+    // The other node can copy the base from this one, and then lacks its digest.
+    let format = "{{index .RepoDigests 0}}";
+    let pull = format!("docker pull -q rasp1:5000/base:1 | xargs docker inspect -f '{format}'");
+    let base = host.shell(&pull).ok();
+    let dockerfile = format!(
+        "FROM --platform=linux/arm rasp1:5000/foreign:1 AS foreign
+         FROM {base}
+         COPY --from=foreign /bits /
+         RUN --mount=type=secret,id=token,required [\"/testbox\", \"exit\", \"0\", \"0\"]"
+    );
+    host.write_file("/root/app/Dockerfile", dockerfile.as_bytes());
+    host.write_file("/root/token", b"for the build");
+
+    let build = "build -t app --build-on rasp2 /root/app";
+    skep(&lab, build).refused();
+    skep(&lab, &format!("{build} --secret id=token,src=/root/token")).ok();
+
+    skep(&lab, "service create -q --name web app").ok();
+    assert_eq!(read_in_containers(&lab, "web", "/bits"), ["32"]);
+}
+
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn each_node_runs_the_image_for_its_architecture() {
@@ -105,6 +142,24 @@ fn each_node_runs_the_image_for_its_architecture() {
     .ok();
     assert_eq!(read_in_containers(&lab, "web", "/bits"), ["64", "32", "32"]);
     assert_no_errors(host, "web");
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_plain_build_needs_no_docker_command() {
+    let lab = boot("build-classic", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+    host.write_file("/root/app/Dockerfile", b"FROM box:1\nCOPY page /");
+    host.write_file("/root/app/page", b"built");
+    host.shell("mount --bind /bin/false $(command -v docker)")
+        .ok();
+
+    let output = skep(&lab, "build -t app -t app:2 /root/app").ok();
+    assert!(output.contains("Using the classic builder"), "{output}");
+
+    skep(&lab, "service create -q --name web app:2").ok();
+    assert_eq!(read_in_containers(&lab, "web", "/page"), ["built"]);
 }
 
 #[test]

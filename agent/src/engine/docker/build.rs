@@ -53,8 +53,15 @@ impl Docker {
         // BuildKit has no memory limits.
         let image = if job.options.memory_bytes > 0 {
             Box::pin(self.build_classic(job, context, &output)).await?
-        } else if buildx::is_installed().await {
-            Box::pin(buildx::build(self.socket(), job, context, &output)).await?
+        } else if let Some(subcommand) = buildx::Subcommand::find().await {
+            Box::pin(buildx::build(
+                subcommand,
+                self.socket(),
+                job,
+                context,
+                &output,
+            ))
+            .await?
         } else {
             print(&output, NO_BUILDX.to_owned()).await;
             Box::pin(self.build_classic(job, context, &output)).await?

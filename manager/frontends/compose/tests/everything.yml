@@ -29,6 +29,9 @@ services:
       platforms: [linux/arm64]
       tags: [web:test]
       network: host
+      secrets:
+        - source: secret
+          target: token
       no_cache: true
       pull: true
     cap_add: [NET_ADMIN]

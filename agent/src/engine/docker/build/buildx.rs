@@ -1,5 +1,5 @@
 //! Builds with `docker buildx`, as Compose does. BuildKit asks that program for secrets and logins
-//! while it builds.
+//! while it builds. Docker 20.10 has the same built into `docker build`.
 
 use super::{BuildContext, BuildJob, BuilderError, print};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -21,13 +21,31 @@ const LINE_BYTES_MAX: u64 = 16 << 10;
 /// The `docker` command and the plugin that it has started. Dropping it kills both.
 struct Processes(Child);
 
-pub(super) async fn is_installed() -> bool {
-    let mut version = Command::new("docker");
-    version.args(["buildx", "version"]).kill_on_drop(true);
-    version.output().await.is_ok_and(|it| it.status.success())
+/// The arguments of `docker` that start a build with BuildKit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Subcommand(&'static [&'static str]);
+
+impl Subcommand {
+    pub(super) async fn find() -> Option<Subcommand> {
+        for candidate in [Subcommand(&["buildx", "build"]), Subcommand(&["build"])] {
+            // Without the plugin, `docker` prints another help text, or an error.
+            let help = candidate.command().arg("--help").output().await.ok()?;
+            if String::from_utf8_lossy(&help.stdout).contains("--secret") {
+                return Some(candidate);
+            }
+        }
+        None
+    }
+
+    fn command(self) -> Command {
+        let mut command = Command::new("docker");
+        command.args(self.0).env("DOCKER_BUILDKIT", "1");
+        command
+    }
 }
 
 pub(super) async fn build(
+    subcommand: Subcommand,
     socket: &Path,
     job: &BuildJob<'_>,
     context: BuildContext,
@@ -37,7 +55,7 @@ pub(super) async fn build(
         .prefix("skep-build-")
         .permissions(Permissions::from_mode(0o700))
         .tempdir_in(MEMORY_DIRECTORY)?;
-    let mut child = command(socket, job, directory.path())?.spawn()?;
+    let mut child = command(subcommand, socket, job, directory.path())?.spawn()?;
 
     let mut input = child.stdin.take();
     let progress = child.stderr.take().expect("it is piped");
@@ -61,13 +79,18 @@ pub(super) async fn build(
 }
 
 /// Returns the command, and writes the files that it reads to `directory`.
-fn command(socket: &Path, job: &BuildJob<'_>, directory: &Path) -> io::Result<Command> {
+fn command(
+    subcommand: Subcommand,
+    socket: &Path,
+    job: &BuildJob<'_>,
+    directory: &Path,
+) -> io::Result<Command> {
     let config = serde_json::json!({ "auths": job.credentials() });
     fs::write(directory.join("config.json"), config.to_string())?;
 
-    let mut command = Command::new("docker");
+    let mut command = subcommand.command();
     command
-        .args(["buildx", "build", "--builder=default", "--progress=plain"])
+        .arg("--progress=plain")
         .arg(format!("--iidfile={IMAGE_ID_FILE}"))
         .args(options(job));
 
@@ -83,6 +106,7 @@ fn command(socket: &Path, job: &BuildJob<'_>, directory: &Path) -> io::Result<Co
         .env("DOCKER_CONFIG", directory)
         .env("DOCKER_HOST", format!("unix://{}", socket.display()))
         .env_remove("DOCKER_CONTEXT")
+        .env_remove("BUILDX_BUILDER")
         // An attestation has a time, so each build from the cache would be a new image.
         .env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1")
         .stdin(Stdio::piped())
@@ -138,24 +162,28 @@ async fn send_context(mut context: BuildContext, input: &mut Option<ChildStdin>)
     Ok(())
 }
 
-/// Forwards the builder's output until it ends. Returns its last error message.
+/// Forwards the builder's output until it ends. Returns its error message, or its last line.
 async fn forward_progress(
     progress: ChildStderr,
     output: &mpsc::Sender<String>,
 ) -> io::Result<Option<String>> {
     let mut progress = BufReader::new(progress);
     let mut failure = None;
+    let mut last_line = None;
     loop {
         let mut line = Vec::new();
         let mut limited = (&mut progress).take(LINE_BYTES_MAX);
         if limited.read_until(b'\n', &mut line).await? == 0 {
-            return Ok(failure);
+            return Ok(failure.or(last_line));
         }
 
         let line = String::from_utf8_lossy(&line).into_owned();
         match line.strip_prefix("ERROR: ") {
             Some(message) => failure = Some(message.trim().to_owned()),
-            None => print(output, line).await,
+            None => {
+                last_line = Some(line.trim().to_owned());
+                print(output, line).await;
+            }
         }
     }
 }

@@ -206,7 +206,7 @@ static BUILD: Object = object("`build`").with(&[
         Value,
     ),
     ("no_cache pull", Flag),
-    ("secrets", List(&CONFIG_REF)),
+    ("secrets", List(&BUILD_SECRET)),
     (
         "additional_contexts",
         Ignored("copy the files into the context"),
@@ -229,6 +229,14 @@ static BUILD: Object = object("`build`").with(&[
     (
         "ssh",
         Ignored("pass the key as one of the build's `secrets`"),
+    ),
+]);
+
+static BUILD_SECRET: Object = object("a secret of a build").with(&[
+    ("source target", Value),
+    (
+        "uid gid mode",
+        Ignored("set it in the Dockerfile's `RUN --mount`"),
     ),
 ]);
 
