@@ -86,6 +86,15 @@ impl<'a> Registry<'a> {
         host.docker(&["image", "rm", image.reference()]).ok();
     }
 
+    /// How often a host has asked for a manifest. Docker Hub limits these requests.
+    pub fn lookups_by(&self, client: &Host) -> usize {
+        let log = self.lab.host(1).program_log(PROGRAM);
+        let from_client = format!("{} ", client.address());
+
+        let requests = log.lines().filter(|it| it.starts_with(&from_client));
+        requests.filter(|it| it.contains("/manifests/")).count()
+    }
+
     /// The digests of the layers and configurations that it has sent.
     pub fn downloads(&self) -> Vec<String> {
         let log = self.lab.host(1).program_log(PROGRAM);

@@ -472,9 +472,9 @@ fn tests_on_simulated_hosts_are_ignored_by_default() {
 
 /// Otherwise a renamed test would silently leave its area out of `deploy/test`.
 #[test]
-fn the_representative_tests_exist() {
-    let list =
-        fs::read_to_string(root().join("tests/representative.txt")).expect("the file exists");
+fn the_listed_tests_exist() {
+    let read = |file| fs::read_to_string(root().join(file)).expect("the file exists");
+    let list = read("tests/representative.txt") + &read("tests/oldest-engine.txt");
     let names = list
         .lines()
         .filter(|it| !it.is_empty() && !it.starts_with('#'));
@@ -489,7 +489,7 @@ fn the_representative_tests_exist() {
 
         let code = fs::read_to_string(root().join(path)).unwrap_or_default();
         if !code.contains(&format!("fn {function}()")) {
-            violations.push(format!("tests/representative.txt: there is no test {name}"));
+            violations.push(format!("tests/*.txt: there is no test {name}"));
         }
     }
     check(violations.into_iter());

@@ -48,7 +48,7 @@ pub enum Engine {
     Newest,
     /// The newest engine with the classic image store, which upgraded installations keep.
     ClassicStore,
-    /// The engine that is installed on this machine, without buildx. Debian 12 has Docker 20.10,
+    /// The engine that is installed on this machine, without plugins. Debian 12 has Docker 20.10,
     /// the oldest version that skep supports.
     Installed,
     /// The installed engine, on a kernel that reports the 32-bit variant of its architecture.

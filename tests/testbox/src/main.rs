@@ -4,7 +4,7 @@
 //! thread waits for the signal, which `sleep`, `graceful` and `ignore-term` handle differently.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::MetadataExt;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,6 +31,7 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
                          answer every request with HOSTNAME/TASK/COUNT, after the content of a file;
                          ignore all other words; the header `sleep: MS` delays the answer, and
                          the variable STATUS sets its status
+  answer TEXT PORT       answer every HTTP request and every UDP datagram with TEXT
   late-http PORT MS      the same, but listen only after MS, and ignore SIGTERM
   print TEXT [MS]        print TEXT once, or TEXT and a number every MS
   lines COUNT            print the numbers from 1 to COUNT, then wait
@@ -73,7 +74,11 @@ const GRACEFUL: OnTerm = OnTerm::Exit {
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let on_term = match words(&arguments)[..] {
-        ["graceful"] | ["http" | "print" | "stderr" | "write" | "memory", ..] => GRACEFUL,
+        ["graceful"]
+        | [
+            "answer" | "http" | "print" | "stderr" | "write" | "memory",
+            ..,
+        ] => GRACEFUL,
         [
             "store" | "posts" | "comments" | "bus" | "visits" | "watch",
             ..,
@@ -143,6 +148,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
             })?;
         }
         ["http", port, ..] => serve(number(port), greeting)?,
+        ["answer", text, port] => answer_with(text, number(port))?,
         ["late-http", port, ms] => {
             sleep(milliseconds(ms));
             serve(number(port), greeting)?;
@@ -237,6 +243,20 @@ fn serve(port: u16, body: impl Fn() -> String + Clone + Send + 'static) -> io::R
         std::thread::spawn(move || answer(stream, &body));
     }
     Ok(())
+}
+
+fn answer_with(text: &str, port: u16) -> io::Result<()> {
+    let socket = UdpSocket::bind(("0.0.0.0", port))?;
+    let reply = text.to_owned();
+    std::thread::spawn(move || {
+        while let Ok((_, client)) = socket.recv_from(&mut [0]) {
+            // The client sees a failure too.
+            socket.send_to(reply.as_bytes(), client).ok();
+        }
+    });
+
+    let body = text.to_owned();
+    serve(port, move || body.clone())
 }
 
 /// The names of this host and task, and the number of answers so far.

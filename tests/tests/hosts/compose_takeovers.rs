@@ -8,6 +8,7 @@ const COMPOSE: &str = "
 services:
   db:
     image: db
+    container_name: shop_database
     command: counter /data /report/starts
     stop_grace_period: 1s
     volumes: [/data, ./report:/report]
@@ -22,15 +23,15 @@ services:
 const COMPOSE_UP: &str = "
     up() {
         service=$1; shift
-        docker run -d --name shop-$service-1 --network shop_default --stop-timeout 1 \
+        docker run -d --network shop_default --stop-timeout 1 \
             -l com.docker.compose.project=shop -l com.docker.compose.service=$service \
             -l com.docker.compose.oneoff=False -l com.docker.compose.project.working_dir=$PWD \
             -l com.docker.compose.project.config_files=$PWD/compose.yml \"$@\"
     }
     docker network create --label com.docker.compose.project=shop shop_default
     docker tag box:1 db
-    up db --restart always -v /data -v $PWD/report:/report db counter /data /report/starts
-    up web --restart on-failure:3 -p 8080:80 box:1 http 80";
+    up db --name shop_database --restart always -v /data -v $PWD/report:/report db counter /data /report/starts
+    up web --name shop-web-1 --restart on-failure:3 -p 8080:80 box:1 http 80";
 
 fn with_project(name: &str, hosts: usize) -> Lab {
     let lab = boot(name, hosts);
@@ -46,11 +47,21 @@ fn in_project(host: &Host, script: &str) -> Output {
     host.shell(&format!("cd /root/shop\n{script}"))
 }
 
-/// Returns the state and the restart policy of the two containers.
+/// Returns the name, the state and the restart policy of the two containers.
 fn old_containers(host: &Host) -> String {
-    let format = "{{.State.Status}} {{.HostConfig.RestartPolicy}}";
-    let inspect = format!("docker inspect -f '{format}' shop-db-1 shop-web-1 | xargs");
+    let all = "$(docker ps -aq --filter label=com.docker.compose.oneoff)";
+    let format = "{{.Name}} {{.State.Status}} {{.HostConfig.RestartPolicy}}";
+    let inspect = format!("docker inspect -f '{format}' {all} | sort | xargs");
     host.shell(&inspect).ok()
+}
+
+/// Returns the ID and the host name of the container that has the database's `container_name`.
+fn database(host: &Host) -> (String, String) {
+    let field = |format| {
+        host.docker(&["inspect", "-f", format, "shop_database"])
+            .ok()
+    };
+    (field("{{.Id}}"), field("{{.Config.Hostname}}"))
 }
 
 /// Each start of the database must have found all that was counted before, and no other writer.
@@ -83,6 +94,8 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
     form(&lab, 1);
     let host = lab.host(1);
 
+    let (old_id, hostname) = database(host);
+
     // A pull has moved the tag to a version that does not work.
     in_project(host, "tar -c compose.yml | docker import - db").ok();
 
@@ -95,7 +108,7 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
 
     let question = in_project(host, "skep stack deploy").refused();
     assert!(
-        question.contains("shop-db-1 /data: existing data, 8B"),
+        question.contains("shop_database /data: existing data, 8B"),
         "{question}"
     );
 
@@ -106,7 +119,11 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
     wait_running(&lab, host, "shop_db", 1);
     skep(&lab, "stack watch shop").ok();
 
-    assert_eq!(old_containers(host), "exited {no 0} exited {no 0}");
+    let renamed = format!("shop_database-replaced-{old_id:.6}");
+    let old = old_containers(host);
+    assert!(old.contains(&renamed), "{old}");
+    assert_eq!(old.matches("exited {no 0}").count(), 2, "{old}");
+    assert_ne!(database(host).0, old_id);
     assert_data_has_lived_on(&lab, host, 2);
     wait_for_site(&lab);
 
@@ -116,11 +133,12 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
     // The anonymous volume moves like any other, and the old container finds it on the way back.
     skep(&lab, "volume mv --yes /root/shop/report rasp2").ok();
     assert_data_has_lived_on(&lab, lab.host(2), 3);
+    assert_eq!(database(lab.host(2)).1, hostname);
     skep(&lab, "volume mv --yes /root/shop/report rasp1").ok();
     assert_data_has_lived_on(&lab, host, 4);
 
     skep(&lab, "stack rm shop").ok();
-    host.shell("docker start shop-db-1").ok();
+    host.docker(&["start", &renamed]).ok();
     assert_data_has_lived_on(&lab, host, 5);
 }
 

@@ -36,6 +36,8 @@ mod image_versions;
 mod images;
 mod install;
 mod internal_networks;
+mod ipv6;
+mod like_compose;
 mod metrics;
 mod monitoring;
 mod networks;

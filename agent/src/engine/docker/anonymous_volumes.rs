@@ -37,8 +37,7 @@ pub(super) async fn name_volumes(
         return Ok(named);
     }
 
-    let config = image_digests::config(client, image).await?;
-    let of_image = config.volumes.unwrap_or_default();
+    let of_image = image_digests::defaults(client, image).await?.volumes;
     check_image_volumes(assignment, &of_image)?;
     named.add_image_volumes(of_image);
 

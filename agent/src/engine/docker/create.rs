@@ -228,6 +228,6 @@ async fn entrypoint(
         return Ok(none);
     }
 
-    let own = image_digests::config(client, image).await?.entrypoint;
-    Ok(own.filter(|it| !it.is_empty()).unwrap_or(none))
+    let own = image_digests::defaults(client, image).await?.entrypoint;
+    Ok(if own.is_empty() { none } else { own })
 }

@@ -4,14 +4,17 @@
 //! prune` removes images without a tag. So each version gets a tag of its own:
 //! `app:sha256-5e0b…`.
 
-use super::Docker;
 use super::error::{Context, operation_failure, pull_failure};
 use super::login::credentials;
+use super::{Docker, health_checks};
 use crate::engine::{EngineError, EngineResult, OperationResult};
 use agent_core::container::OperationFailure;
 use bollard::errors::Error;
-use bollard::models::{ImageConfig, ImageInspect};
-use bollard::query_parameters::{InspectImageOptions, TagImageOptionsBuilder};
+use bollard::models::{ContainerConfig, ContainerCreateBody, ImageInspect};
+use bollard::query_parameters::{
+    CreateContainerOptions, InspectImageOptions, RemoveContainerOptionsBuilder,
+    TagImageOptionsBuilder,
+};
 use common::image::registry::{Registry, RegistryCredentials};
 use common::image::{ImageRef, NodeImage};
 use std::time::Duration;
@@ -144,12 +147,53 @@ pub(super) async fn inspect(
     }
 }
 
-/// Returns the configuration of an image for a new container. Unlike [`inspect`], this fails if the
-/// engine cannot describe the image: data in a `VOLUME` that skep does not know would be lost.
-pub(super) async fn config(client: &bollard::Docker, name: &str) -> OperationResult<ImageConfig> {
-    let inspected = Box::pin(client.inspect_image(name, None::<InspectImageOptions>)).await;
-    let inspected = inspected.map_err(|error| operation_failure(Context::Create, &error))?;
-    Ok(inspected.config.unwrap_or_default())
+/// What an image adds to the containers that are created from it.
+#[derive(Debug)]
+pub(super) struct ImageDefaults {
+    pub(super) volumes: Vec<String>,
+    pub(super) entrypoint: Vec<String>,
+}
+
+/// Unlike [`inspect`], this never guesses: data in a `VOLUME` that skep does not know would be lost.
+pub(super) async fn defaults(
+    client: &bollard::Docker,
+    name: &str,
+) -> OperationResult<ImageDefaults> {
+    let found = match Box::pin(client.inspect_image(name, None::<InspectImageOptions>)).await {
+        Ok(image) => Ok(image.config.map(|it| (it.volumes, it.entrypoint))),
+        Err(Error::JsonDataError { .. }) => Box::pin(config_of_container(client, name))
+            .await
+            .map(|config| config.map(|it| (it.volumes, it.entrypoint))),
+        Err(error) => Err(error),
+    };
+
+    let found = found.map_err(|error| operation_failure(Context::Create, &error))?;
+    let (volumes, entrypoint) = found.unwrap_or_default();
+    Ok(ImageDefaults {
+        volumes: volumes.unwrap_or_default(),
+        entrypoint: entrypoint.unwrap_or_default(),
+    })
+}
+
+/// Reads an image that the engine cannot describe from a container that is never started.
+async fn config_of_container(
+    client: &bollard::Docker,
+    image: &str,
+) -> Result<Option<ContainerConfig>, Error> {
+    let body = ContainerCreateBody {
+        image: Some(image.to_owned()),
+        cmd: Some(vec!["none".to_owned()]),
+        ..ContainerCreateBody::default()
+    };
+    let id = client
+        .create_container(None::<CreateContainerOptions>, body)
+        .await?
+        .id;
+
+    let inspected = health_checks::inspect(client, &id).await;
+    let with_volumes = RemoveContainerOptionsBuilder::new().v(true).build();
+    client.remove_container(&id, Some(with_volumes)).await?;
+    Ok(inspected?.config)
 }
 
 /// Names an image. If the reference has a digest, its tag may already belong to a newer version.

@@ -92,6 +92,39 @@ fn keys_md_is_up_to_date() {
     expect_file!["../../../../../docs/reference/compose-keys.md"].assert_eq(&text);
 }
 
+/// Compose ignores these keys, or they need hardware or a file system that simulated hosts lack.
+const NOT_COMPARED_WITH_COMPOSE: [&str; 8] = [
+    "x-",
+    "template_driver",
+    "generic_resources",
+    "gpus",
+    "reservations.devices",
+    "cgroup_parent",
+    "cpu_rt_",
+    "storage_opt",
+];
+
+#[test]
+fn the_differential_test_has_every_supported_key() {
+    let projects = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/projects");
+    let mut text = String::new();
+    for project in std::fs::read_dir(projects).unwrap() {
+        let file = project.unwrap().path().join("compose.yml");
+        text += &std::fs::read_to_string(file).unwrap_or_default();
+    }
+    text += &std::fs::read_to_string(format!("{projects}/files/web/base.yml")).unwrap();
+
+    let is_compared = |path: &str| !NOT_COMPARED_WITH_COMPOSE.iter().any(|it| path.contains(it));
+    let is_used = |path: &str| text.contains(&format!("{}:", path.rsplit('.').next().unwrap()));
+    let missing: Vec<String> = keys()
+        .into_iter()
+        .filter(|(path, status)| *status == Status::Supported && is_compared(path))
+        .map(|(path, _)| path)
+        .filter(|path| !is_used(path))
+        .collect();
+    assert_eq!(missing, [""; 0], "add them to a project in tests/projects");
+}
+
 /// A file with every supported key. No value is the default.
 pub(crate) const EVERYTHING: &str = include_str!("../everything.yml");
 

@@ -1,0 +1,4 @@
+services:
+  included:
+    image: app:1
+    environment: {PART: "${PART}"}
