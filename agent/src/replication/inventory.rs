@@ -199,7 +199,13 @@ fn scan(links: &Path, skipped: &BTreeSet<SnapshotId>) -> io::Result<Found> {
 }
 
 fn read_record(path: &Path) -> Option<KnownVolume> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    let mut known: KnownVolume = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
+
+    // The protection from Docker's prune commands may have moved the files since, and left a link.
+    if let Ok(moved) = fs::canonicalize(&known.files.path) {
+        known.files.path = moved;
+    }
+    Some(known)
 }
 
 /// The name of a volume may be a long path, so files are named after its hash.
@@ -207,4 +213,31 @@ fn file_name(volume: &VolumeName, extension: &str) -> String {
     let mix = |hash: u64, byte: u8| IdGen::from_seed(hash ^ u64::from(byte)).next_u64();
     let hash = volume.as_str().bytes().fold(0, mix);
     format!("{}.{extension}", SnapshotId(hash))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_is_found_after_its_volume_has_moved_behind_a_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let files = MarkedVolume {
+            path: root.join("_data"),
+            marker: root.join("marker"),
+        };
+        fs::create_dir(&files.path).unwrap();
+        files.mark_installed(Lineage::default(), 1, 1).unwrap();
+
+        let name = VolumeName::new("rows");
+        let inventory = Inventory::at(&root);
+        inventory.remember(&name, &files).unwrap();
+
+        fs::rename(&files.path, root.join("protected")).unwrap();
+        std::os::unix::fs::symlink(root.join("protected"), &files.path).unwrap();
+
+        let found = scan(&inventory.links(), &BTreeSet::new()).unwrap();
+        assert!(found.lineages.contains_key(&name));
+    }
 }
