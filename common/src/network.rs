@@ -43,7 +43,7 @@ pub struct Port {
     pub published: Option<u16>,
     pub protocol: Protocol,
     pub mode: PortMode,
-    /// `None` means all addresses of the node. `0.0.0.0` means those of IPv4, and `::` those of IPv6.
+    /// `None` means all addresses of the node, `0.0.0.0` those of IPv4, and `::` those of IPv6.
     pub host_ip: Option<IpAddr>,
     /// Whether a port in ingress mode also answers on IPv6, as under Docker Compose. In host mode,
     /// `host_ip` decides that.
@@ -55,7 +55,7 @@ pub struct Port {
 }
 
 impl Port {
-    /// Returns its address, unless that includes all IPv4 addresses, as a port in ingress mode must.
+    /// Returns its address, unless that includes all IPv4 addresses, as ingress mode requires.
     pub fn restricting_address(&self) -> Option<IpAddr> {
         self.host_ip.filter(|it| *it != Ipv4Addr::UNSPECIFIED)
     }

@@ -110,7 +110,7 @@ impl Images {
         }
     }
 
-    /// Gets the base images before the build, because the builder cannot copy them from other nodes.
+    /// Gets the base images before the build, because a builder cannot copy them from nodes.
     async fn get_base_images(
         &self,
         job: &BuildJob<'_>,

@@ -1,8 +1,8 @@
 //! Answers on the IPv6 side of published ports, and relays each client to the IPv4 side.
 //!
 //! Containers have no IPv6, so the kernel cannot forward these packets. Docker's `docker-proxy`
-//! does the same job under Compose. The firewall sees only the relay's own connections, so the relay
-//! checks the allowed sources itself.
+//! does the same job under Compose. The firewall sees only the relay's own connections, so the
+//! relay checks the allowed sources itself.
 
 mod tcp;
 mod udp;
@@ -116,8 +116,8 @@ impl Settings {
             return None;
         }
 
-        // Through the loopback address, the task sees a gateway and not an address of the LAN, which
-        // it might trust.
+        // Through the loopback address, the task sees a gateway and not an address of the LAN,
+        // which it might trust.
         let address = if reserved.loopback.contains(&key) {
             own
         } else {

@@ -119,6 +119,9 @@ fn each_node_runs_the_image_for_its_architecture() {
         "platforms",
         &[Engine::Installed, Engine::Linux32, Engine::Linux32],
     );
+    for host in lab.hosts() {
+        host.install_docker_plugin("tools/docker-buildx");
+    }
     form(&lab, 1);
     let host = lab.host(1);
     let dockerfile = "FROM scratch\nARG TARGETARCH\nCOPY testbox /\nCOPY $TARGETARCH /bits";

@@ -221,12 +221,16 @@ fn compose_cannot_start_a_second_database_beside_the_task() {
         .replace("oneoff=False", "oneoff=True");
     host.shell(&compose_run).ok();
 
-    host.shell("docker update --restart always shop-db-1; docker start shop-db-1")
-        .ok();
+    // Compose finds its container by the labels, although the takeover has renamed it.
+    let old = host.docker(&["ps", "-aqf", "name=shop-db-1-replaced"]).ok();
+    host.shell(&format!(
+        "docker update --restart always {old}; docker start {old}"
+    ))
+    .ok();
     lab.wait_for("the second database is stopped", WAIT_LIMIT, || {
-        state_of("shop-db-1") == "exited no"
+        state_of(&old) == "exited no"
     });
-    assert!(!insert_rows(host, "shop-db-1"));
+    assert!(!insert_rows(host, &old));
     assert!(insert_rows(host, &task));
     assert_eq!(rows_in(host, &all), [2 * ROWS; 2]);
 
@@ -236,7 +240,7 @@ fn compose_cannot_start_a_second_database_beside_the_task() {
     });
     assert_eq!(state_of("shop-db-run"), "running always");
 
-    host.shell("docker rm -f shop-db-1 shop-db-run").ok();
+    host.docker(&["rm", "-f", &old, "shop-db-run"]).ok();
     lab.wait_for("the problem ends", WAIT_LIMIT, || {
         !status().contains("docker compose")
     });

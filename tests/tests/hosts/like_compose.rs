@@ -20,7 +20,7 @@ use tests::registry::Registry;
 fn an_application_lives_through_the_same_events() {
     let lab = pair::boot("shop", 2);
     let probes = Probes {
-        names: "web db shop_database shop-web-1 nobody",
+        names: "web db shop_database shop-web-1 unknown",
         cached_names: "shop_database",
         ports: "8080/tcp 8053/udp",
     };

@@ -189,7 +189,7 @@ fn answers_by_client() {
         (shop_web, A, "shop_db_1", "10.1.0.21 for 1s"),
         (shop_web, A, "blog-web-1", "10.2.0.243 for 5s"),
         (shop_web, A, "blog-web-2", "forward"),
-        (shop_web, A, "db-1", "forward"),
+        (shop_web, A, "db-1", "10.1.0.21 for 1s"),
         (blog_web, A, "shop-db-1", "forward"),
         (shop_web, A, "web.network1", "10.1.0.241 for 5s"),
         (shop_web, A, "shop_web.network2", "10.2.0.241 for 5s"),

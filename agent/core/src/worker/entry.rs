@@ -328,6 +328,11 @@ impl Entry {
             return;
         };
 
+        // The engine has finished a creation that had no answer.
+        if self.container == ContainerStatus::None {
+            self.put_off = None;
+        }
+
         // A listing has only the exit code, so it must not replace the reason of an end.
         let has_reason = matches!(&self.container, ContainerStatus::Ended(it, _) if *it == id);
         self.container = match phase {
@@ -632,7 +637,8 @@ impl Entry {
                     self.container = ContainerStatus::Starting(id.clone());
                 }
 
-                if failure != OperationFailure::AlreadyExited {
+                let is_launch = !matches!(operation, OperationKind::Stop | OperationKind::Remove);
+                if is_launch && failure != OperationFailure::AlreadyExited {
                     self.put_off = Some(failure.to_string());
                 }
                 self.is_uncertain = true;

@@ -103,7 +103,7 @@ fn prepared_task_survives_restarts() {
             all 1=ready 2=ready: report 1 Accepted, create 1, report 2 Accepted, create 2
             fail 1 create unreachable: list
             fail 2 create unreachable: list
-            listed 1=created: report 1 Ready, create 2"#]],
+            listed 1=created: report 1 Ready, report 2 Preparing "the engine did not answer: why", create 2"#]],
     );
 }
 

@@ -306,7 +306,7 @@ fn operations_that_finish_after_they_were_given_up_are_adopted() {
         expect![[r#"
             all 1=run: report 1 Accepted, create 1
             fail 1 create unreachable: list
-            listed: create 1
+            listed: report 1 Preparing "the engine did not answer: why", create 1
             fail 1 create name-taken: list
             listed: create 1
             fail 1 create name-taken: list later
@@ -321,7 +321,7 @@ fn operations_that_finish_after_they_were_given_up_are_adopted() {
         expect![[r#"
             all 1=run: report 1 Starting, start 1
             fail 1 start unreachable: list
-            listed 1=created: remove 1
+            listed 1=created: report 1 Starting "the engine did not answer: why", remove 1
             done 1 removed: report 1 Shutdown"#]],
     );
     // The start finishes before the removal, so the task ends only after a stop.
@@ -332,7 +332,7 @@ fn operations_that_finish_after_they_were_given_up_are_adopted() {
         expect![[r#"
             all 1=run: report 1 Starting, start 1
             fail 1 start unreachable: list
-            listed 1=created: remove 1
+            listed 1=created: report 1 Starting "the engine did not answer: why", remove 1
             fail 1 remove refused: list later
             listed 1=running: report 1 Running, stop 1
             done 1 stopped: report 1 Shutdown"#]],
@@ -344,7 +344,13 @@ fn an_unhealthy_task_keeps_running_until_it_is_one_of_several() {
     check(
         "restart; listing; listed 1=running; all 1=run+keep; event 1 check:unhealthy:refused;
          event 1 check:healthy; event 1 check:unhealthy:refused; put 1=run; done 1 stopped",
-        expect![""],
+        expect![[r#"
+            all 1=run+keep: report 1 Running
+            event 1 check:unhealthy:refused: report 1 Running (its health check failed (refused))
+            event 1 check:healthy: report 1 Running
+            event 1 check:unhealthy:refused: report 1 Running (its health check failed (refused))
+            put 1=run: report 1 Running "being stopped: its health check failed (refused)" (its health check failed (refused)), stop 1
+            done 1 stopped: report 1 Failed (its health check failed (refused))"#]],
     );
 }
 
@@ -399,7 +405,7 @@ fn listing_resolves_uncertain_states() {
             all 1=run 2=run: report 1 Accepted, create 1, report 2 Accepted, create 2
             fail 1 create unreachable: list
             fail 2 create unreachable: list
-            listed 2=created: create 1, report 2 Starting, start 2"#]],
+            listed 2=created: report 1 Preparing "the engine did not answer: why", create 1, report 2 Starting, start 2"#]],
     );
     // A listing does not override events that arrived after it began.
     check(

@@ -87,7 +87,8 @@ impl Docker {
         Ok(Some(project))
     }
 
-    /// Stops the containers for good, and renames them. They must be sorted by level. It can be repeated.
+    /// Stops the containers for good, and renames them. They must be sorted by level. It can be
+    /// repeated.
     pub(crate) async fn stop_replaced(&self, containers: &[ReplacedContainer]) -> EngineResult {
         let client = self.client().await?;
         Box::pin(self.protect_volumes_in_use()).await?;

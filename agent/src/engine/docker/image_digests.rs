@@ -154,7 +154,7 @@ pub(super) struct ImageDefaults {
     pub(super) entrypoint: Vec<String>,
 }
 
-/// Unlike [`inspect`], this never guesses: data in a `VOLUME` that skep does not know would be lost.
+/// Unlike [`inspect`], this never guesses: data in a `VOLUME` that skep misses would be lost.
 pub(super) async fn defaults(
     client: &bollard::Docker,
     name: &str,

@@ -341,7 +341,7 @@ impl<'a> Candidates<'a> {
     /// Returns the version that a user has pulled or tagged to replace the one `in_use`.
     ///
     /// A node keeps the tag on an old version while the service runs elsewhere, so having the tag
-    /// is not enough: the version is newer than the one in use, or got the tag since it was deployed.
+    /// is not enough: the version is newer than the one in use, or got the tag after that one.
     fn pulled_by_user(
         &self,
         service: &Service,

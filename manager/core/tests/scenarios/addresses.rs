@@ -10,7 +10,7 @@ use common::network::{
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::service::update::UpdateOrder;
 use common::service::{Mode, ServiceSpec, TaskSpec};
-use common::task::{Observation, TaskState};
+use common::task::{Failure, Observation, TaskState};
 use common::{IdGen, Name, NodeId, Stamp, TaskId, Version};
 use manager_core::leader::map_version::MapVersion;
 use manager_core::leader::network_map::NetworkMapBuilder;
@@ -449,6 +449,47 @@ fn a_service_can_have_a_fixed_address() {
     let segment = world.received.segments.values().next().expect("a network");
     let own = "172.30.0.77/32".parse().expect("a subnet");
     assert_eq!(segment.blocks.get(&own), Some(&task.node));
+}
+
+#[test]
+fn a_named_container_keeps_its_address() {
+    let mut world = World::new(1);
+    world.network("back", "172.30.0.0/24").expect("a network");
+    let mut spec = service("db", &["back"], 1);
+    Arc::make_mut(&mut spec.task).container.name = Some("database".to_owned());
+    world.service(spec).expect("a service");
+    world.settle();
+    let tasks = world.tasks("db");
+    let addresses = world.addresses("db");
+
+    world.update("db", |spec| Arc::make_mut(&mut spec.task).force += 1);
+    world.settle();
+
+    assert_ne!(world.tasks("db"), tasks);
+    assert_eq!(world.addresses("db"), addresses);
+}
+
+#[test]
+fn an_unhealthy_task_serves_only_while_no_healthy_one_does() {
+    let mut world = World::new(1);
+    world.network("back", "172.30.0.0/24").expect("a network");
+    world
+        .service(service("web", &["back"], 2))
+        .expect("a service");
+    world.settle();
+
+    let mut fail_check = |replica: usize| {
+        let task = &world.mapped("web").tasks[replica];
+        let detail = String::new();
+        world.must(vec![Change::ObserveTask {
+            task: task.id,
+            node: task.node,
+            observed: Observation::failed(TaskState::Running, Failure::Unhealthy { detail }),
+        }]);
+        Vec::from_iter(world.mapped("web").tasks.iter().map(|it| it.serves))
+    };
+    assert_eq!(fail_check(0), [false, true]);
+    assert_eq!(fail_check(1), [true, true]);
 }
 
 #[test]

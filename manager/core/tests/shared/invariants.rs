@@ -167,13 +167,22 @@ fn addresses(state: &State, found: &mut Vec<String>) {
         }
     }
     let has_not_ended = |it: &&std::sync::Arc<Task>| !it.status.state.is_terminal();
+    let mut of_named_containers = BTreeSet::new();
     for task in state.tasks().filter(has_not_ended) {
+        let service = state.service(task.service);
+        let is_named = service.is_some_and(|it| it.spec.task.container.name.is_some());
+
         // A replacement task has the same fixed address while the previous task is still stopping.
         let own = task
             .addresses
             .iter()
             .filter(|(network, _)| !state.is_fixed(task.id, **network));
         for (network, address) in own {
+            // So has that of a named container on the same node.
+            let held = (task.service, task.placement.node(), *network, *address);
+            if is_named && !of_named_containers.insert(held) {
+                continue;
+            }
             hold(*network, *address, task.id.to_string());
         }
     }

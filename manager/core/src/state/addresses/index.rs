@@ -17,8 +17,8 @@ pub(crate) enum AddressHolder {
 }
 
 /// An index of which service or task holds which address. An address normally has one holder. That
-/// of a named container, or a fixed one, may have two: a task that is stopping, and its replacement that waits for the
-/// address.
+/// of a named container, or a fixed one, may have two: a task that is stopping, and its
+/// replacement that waits for the address.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct AddressIndex(BTreeMap<NetworkId, Arc<BTreeSet<(IpAddr, AddressHolder)>>>);
 

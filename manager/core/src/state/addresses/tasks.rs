@@ -58,8 +58,8 @@ impl State {
 
     /// Gives the task of a named container the addresses of the task before it, where possible.
     ///
-    /// Docker Engine itself answers the queries for a container's name on its node, with the address
-    /// of the task instead of the virtual IP. Programs such as nginx look a name up only once.
+    /// Docker Engine itself answers the queries for a container's name on its node, with the
+    /// task's address instead of the virtual IP. Programs such as nginx look a name up only once.
     pub(crate) fn keep_previous_addresses(&self, task: &mut Task, spec: &TaskSpec) {
         let placed = self
             .tasks_of(task.service)

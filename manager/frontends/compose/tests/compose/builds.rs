@@ -44,7 +44,7 @@ fn short_and_long_form() {
                   context: "/srv/my stack: one"
                   dockerfile_inline: FROM scratch
                 image: demo-c
-            warning: compose.yml:3:85: `ssh` is ignored: builds have no access to secrets
+            warning: compose.yml:3:85: `ssh` is ignored: pass the key as one of the build's `secrets`
         "#]],
     );
 }

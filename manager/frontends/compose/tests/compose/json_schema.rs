@@ -2,6 +2,7 @@
 
 use common::container::{DockerApi, ImageShare};
 use common::domains::{RouteProtocol, TlsMode};
+use common::service::OnUnhealthy;
 use common::service::schedule::{MissedRuns, Overlap};
 use common::volume::VolumePolicy;
 use common::volume::standby::FailoverMode;
@@ -39,6 +40,7 @@ x-domain.tls.secret: The secret with your own certificate and its key.
 x-generate: Create a random secret unless it exists.
 x-image-share: Whether nodes copy the image from each other.
 x-no-rebalance: Do not move tasks to nodes that return or join.
+x-on-unhealthy: Whether a single replica that fails its health check is replaced.
 x-scale: Set the number of replicas by the load.
 x-scale.cpu: The target for the CPU use of a task, such as 60%.
 x-scale.down_delay: How long the load must be low before a task is stopped.
@@ -73,6 +75,7 @@ fn choices(extension: &str) -> Vec<&'static str> {
         "x-domain.tls" => words(TlsMode::VALUES),
         "x-generate" => vec!["password"],
         "x-image-share" => words(ImageShare::VALUES),
+        "x-on-unhealthy" => words(OnUnhealthy::VALUES),
         "x-schedule.missed" => words(MissedRuns::VALUES),
         "x-schedule.overlap" => words(Overlap::VALUES),
         "x-standby.failover" => words(FailoverMode::VALUES),

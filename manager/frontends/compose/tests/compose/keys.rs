@@ -64,7 +64,7 @@ fn every_key_has_a_status() {
     let refused = count(|it| matches!(it, Status::Refused(_)));
     let ignored = count(|it| matches!(it, Status::Ignored(_)));
     let counts = format!("{supported} supported, {refused} refused, {ignored} ignored");
-    expect!["241 supported, 32 refused, 71 ignored"].assert_eq(&counts);
+    expect!["244 supported, 32 refused, 68 ignored"].assert_eq(&counts);
     assert_eq!(status(&keys, "services.*.prots"), None);
     assert_eq!(status(&keys, "services.*.ports.*.target"), None);
 }

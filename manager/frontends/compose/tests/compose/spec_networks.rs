@@ -17,6 +17,7 @@ fn networks_and_ports() {
         ],
         expect![[r#"
             container_name: me
+              task.container.name = "me"
               task.networks.demo_default.aliases = ["a","me"]
             networks: [n, out, default]
               task.networks.demo_n.aliases = ["a"]
@@ -55,9 +56,11 @@ fn networks_and_ports() {
             ports: ['80:81', '53:53/udp', '8080']
                 deploy: {endpoint_mode: dnsrr}
               endpoint = "DnsRoundRobin"
-              ports = [{"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":80,"target":81},{"host_ip":null,"mode":"Ingress","protocol":"Udp","published":53,"target":53},{"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":null,"target":8080}]
+              ports = [{"host_ip":null,"ipv6":true,"mode":"Ingress","protocol":"Tcp","published":80,"target":81},{"host_ip":null,"ipv6":true,"mode":"Ingress","protocol":"Udp","published":53,"target":53},{"host_ip":null,"ipv6":true,"mode":"Ingress","protocol":"Tcp","published":null,"target":8080}]
+              task.container.exposed = [{"first":81,"last":81,"protocol":"Tcp"},{"first":53,"last":53,"protocol":"Udp"},{"first":8080,"last":8080,"protocol":"Tcp"}]
             ports: [{target: 80, published: 81, mode: host, host_ip: 127.0.0.1}]
               ports = [{"host_ip":"127.0.0.1","mode":"Host","protocol":"Tcp","published":81,"target":80}]
+              task.container.exposed = [{"first":80,"last":80,"protocol":"Tcp"}]
         "#]],
     );
 }
@@ -68,7 +71,8 @@ fn allowed_sources() {
         &["ports: [{target: 80, published: 81, x-allow-from: [10.0.0.0/8, 192.168.1.5]}]"],
         expect![[r#"
             ports: [{target: 80, published: 81, x-allow-from: [10.0.0.0/8, 192.168.1.5]}]
-              ports = [{"allowed_sources":["10.0.0.0/8","192.168.1.5/32"],"host_ip":null,"mode":"Ingress","protocol":"Tcp","published":81,"target":80}]
+              ports = [{"allowed_sources":["10.0.0.0/8","192.168.1.5/32"],"host_ip":null,"ipv6":true,"mode":"Ingress","protocol":"Tcp","published":81,"target":80}]
+              task.container.exposed = [{"first":80,"last":80,"protocol":"Tcp"}]
         "#]],
     );
 }
@@ -106,11 +110,14 @@ fn unsupported_combinations() {
               task.networks.proxy.priority = 0
             network_mode: host
                 ports: ['80:80']
+              task.container.exposed = [{"first":80,"last":80,"protocol":"Tcp"}]
+              task.container.hostname = null
               task.container.network = "Host"
               task.networks = {}
               warning: compose.yml:5:5: `ports` is ignored: on the host network, the container opens its ports on the node directly; remove it, or connect the service to the stack's networks
             network_mode: none
                 ports: ['80:80']
+              task.container.exposed = [{"first":80,"last":80,"protocol":"Tcp"}]
               task.container.network = "None"
               task.networks = {}
               warning: compose.yml:5:5: `ports` is ignored: the service has no network; remove it, or connect the service to the stack's networks
@@ -161,7 +168,9 @@ fn network_specs() {
         demo_a of a
           labels.com.docker.stack.image = "a"
           labels.com.docker.stack.namespace = "demo"
+          on_unhealthy = "Keep"
           stack = "demo"
+          task.container.exposed = [{"first":80,"last":80,"protocol":"Tcp"}]
           task.container.labels.com.docker.stack.namespace = "demo"
           task.container.network = "Host"
         warning: compose.yml:1:41: `ports` is ignored: on the host network, the container opens its ports on the node directly; remove it, or connect the service to the stack's networks

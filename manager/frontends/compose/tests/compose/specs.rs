@@ -125,8 +125,9 @@ fn examples() {
 
 /// Fields that `web` in `everything.yml` leaves at their defaults: no compose key sets them, or the
 /// key conflicts with another one there.
-const DEFAULT_FIELDS: [&str; 6] = [
+const DEFAULT_FIELDS: [&str; 7] = [
     "name",
+    "on_unhealthy",
     "task.container.image",
     "task.container.network",
     "task.force",
@@ -319,6 +320,7 @@ fn dependencies() {
               depends_on = [{"condition":"CompletedSuccessfully","required":true,"service":"demo_b"}]
               task.networks.demo_default.links.b = "demo_b"
             network_mode: host
+              task.container.hostname = null
               task.container.network = "Host"
               task.networks = {}
             network_mode: none
@@ -419,7 +421,9 @@ fn warnings_and_volume_policies() {
         demo_a of a
           labels.com.docker.stack.image = "a"
           labels.com.docker.stack.namespace = "demo"
+          on_unhealthy = "Keep"
           stack = "demo"
+          task.container.hostname = "a-{{.Task.Slot}}"
           task.container.labels.com.docker.stack.namespace = "demo"
           task.container.mounts = [{"access":"ReadWrite","source":{"Volume":{"driver":null,"labels":{"com.docker.stack.namespace":"demo"},"name":"demo_v","nocopy":false,"options":{},"subpath":null}},"target":"/v"}]
           task.networks.demo_default.aliases = ["a"]
