@@ -4,7 +4,7 @@ use common::network::Subnet;
 use common::task::{Placement, Slot, Task, TaskState};
 use common::{NetworkId, Version};
 use manager_core::state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// Describes every violated invariant.
