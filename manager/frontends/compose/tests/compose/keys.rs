@@ -106,13 +106,15 @@ const NOT_COMPARED_WITH_COMPOSE: [&str; 8] = [
 
 #[test]
 fn the_differential_test_has_every_supported_key() {
-    let projects = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/projects");
-    let mut text = String::new();
-    for project in std::fs::read_dir(projects).unwrap() {
-        let file = project.unwrap().path().join("compose.yml");
-        text += &std::fs::read_to_string(file).unwrap_or_default();
-    }
-    text += &std::fs::read_to_string(format!("{projects}/files/web/base.yml")).unwrap();
+    let text = [
+        include_str!("../../../../../tests/projects/files/compose.yml"),
+        include_str!("../../../../../tests/projects/files/web/base.yml"),
+        include_str!("../../../../../tests/projects/images/compose.yml"),
+        include_str!("../../../../../tests/projects/networks/compose.yml"),
+        include_str!("../../../../../tests/projects/options/compose.yml"),
+        include_str!("../../../../../tests/projects/shop/compose.yml"),
+    ]
+    .concat();
 
     let is_compared = |path: &str| !NOT_COMPARED_WITH_COMPOSE.iter().any(|it| path.contains(it));
     let is_used = |path: &str| text.contains(&format!("{}:", path.rsplit('.').next().unwrap()));
