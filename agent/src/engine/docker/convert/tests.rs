@@ -108,6 +108,7 @@ fn labels_are_ours_and_swarms() {
         com.docker.swarm.task.name=shop_web.2.0000000000001
         mine=yes
         skep.cluster.id=0000000000003
+        skep.container.name=shop_web.2.0000000000001
         skep.node.id=0000000000002
         skep.service.id=0000000000004
         skep.service.name=shop_web
