@@ -4,7 +4,9 @@ mod node_image;
 pub mod platform;
 pub mod registry;
 
-pub use node_image::{BUILT_FROM_LABEL, NodeImage, build_digest, display_image, short_digest};
+pub use node_image::{
+    BUILT_FROM_LABEL, LocalTag, NodeImage, build_digest, display_image, short_digest,
+};
 
 use crate::image::registry::Registry;
 use std::fmt;

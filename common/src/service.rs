@@ -13,6 +13,7 @@ use crate::backup::BackupPolicy;
 use crate::container::{Access, ContainerNetwork, ContainerSpec, HealthCheck, Mount, MountSource};
 use crate::domains::{Route, protection};
 use crate::id::{NetworkId, ServiceId, Version};
+use crate::image::LocalTag;
 use crate::name::Name;
 use crate::network::{Attachment, EndpointMode, INGRESS, Port, PortMode, Protocol};
 use crate::node::Node;
@@ -79,6 +80,10 @@ pub struct ServiceSpec {
     pub schedule: Option<Schedule>,
     #[serde(default)]
     pub on_unhealthy: OnUnhealthy,
+    /// What the image's tag meant on the deploying node when the service got this image. A later
+    /// deployment needs it to tell a tag that a user has moved from one that was left behind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_tag: Option<LocalTag>,
 }
 
 string_enum! {
@@ -112,6 +117,7 @@ impl ServiceSpec {
             autoscale: None,
             schedule: None,
             on_unhealthy: OnUnhealthy::default(),
+            local_tag: None,
         }
     }
 

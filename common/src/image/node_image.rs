@@ -1,8 +1,10 @@
 //! An image that a node has.
 
 use super::ImageRef;
+use crate::id::NodeId;
 use crate::image::platform::Platform;
 use crate::time::WallTime;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The number of hexadecimal digits in a SHA-256 digest.
@@ -52,6 +54,14 @@ pub fn short_digest(text: &str) -> String {
         }
         Some(_) | None => text.to_owned(),
     }
+}
+
+/// What a tag means on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalTag {
+    pub node: NodeId,
+    /// The [`NodeImage::version`], or `None` if the node doesn't have the tag.
+    pub version: Option<String>,
 }
 
 /// One version of an image that a node has.

@@ -203,6 +203,10 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
             .."example.com:8080/api".parse().expect("a route")
         }],
         no_rebalance: true,
+        local_tag: Some(common::image::LocalTag {
+            node: NodeId(1),
+            version: Some("sha256:01".to_owned()),
+        }),
         autoscale: Some(Autoscale {
             max: 6,
             cpu_percent: Some(60),

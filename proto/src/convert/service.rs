@@ -5,6 +5,7 @@ use super::field::{Field, enums, messages, oneof_messages, oneofs, same_messages
 use crate::v1::update_failure::TasksFailed;
 use crate::v1::{self, Global, GlobalJob, Replicated, ReplicatedJob};
 use crate::v1::{service_spec, update_failure, update_policy};
+use common::image::LocalTag;
 use common::network::{Attachment, EndpointMode, Port, PortMode, Protocol};
 use common::service::stop::StopState;
 use common::service::update::{
@@ -22,6 +23,7 @@ same_messages! {
     "endpoint": ServiceEndpoint;
     "service": ServiceSpec;
     "task": TaskSpec;
+    "local_tag": LocalTag;
     "depends_on": Dependency;
     "port": Port;
     "attachment": Attachment;

@@ -32,9 +32,11 @@ pub(super) fn resolve_specs(
 
     let versions = choose_versions(context, specs, deploying_node, resolve)?;
 
+    let view = context.view;
     let mut warnings = BTreeSet::new();
     for (spec, chosen) in specs.iter_mut().zip(versions) {
         Arc::make_mut(&mut spec.task).container.image = chosen.image;
+        spec.local_tag = image_versions::local_tag(view.state, view.reported, spec, deploying_node);
         warnings.extend(chosen.warning);
     }
     Ok(warnings.into_iter().collect())

@@ -143,8 +143,13 @@ impl ReportedState {
         if !self.has_reported_images(node) {
             return None;
         }
+        Some(self.image_on(node, image).is_some())
+    }
+
+    /// Returns what the node has under the image's name.
+    pub fn image_on(&self, node: NodeId, image: &ImageRef) -> Option<&NodeImage> {
         let find = self.finder(image);
-        Some(find(node).is_some())
+        find(node)
     }
 
     /// The nodes that have reported the image, ordered by ID.

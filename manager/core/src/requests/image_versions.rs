@@ -6,7 +6,7 @@ use crate::state::State;
 use common::NodeId;
 use common::container::{ContainerSpec, ImageShare};
 use common::image::platform::Platform;
-use common::image::{ImageRef, NodeImage, ResolveImage};
+use common::image::{ImageRef, LocalTag, NodeImage, ResolveImage};
 use common::node::{Availability, Role};
 use common::service::{Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,14 +173,11 @@ pub fn find(
         && !candidates.is_newest_built()
         && let Some((service, pinned)) = service.zip(pinned)
     {
-        let deploying_node = deploying_node.and_then(|it| state.node(it)).map(|it| &**it);
-        let on_deploying_node = reported
-            .image_sources(deploying_node.into_iter(), image)
-            .map(|(_, image)| image)
-            .next();
-        let in_use = versions_of(state, reported, pinned);
+        let replacement = deploying_node
+            .and_then(|node| replacement_on(node, state, reported, &service.spec))
+            .filter(|it| candidates.all.contains(it));
 
-        match candidates.pulled_by_user(service, &in_use, on_deploying_node) {
+        match replacement {
             Some(replacement) => candidates.make_newest(replacement),
             None => return version(pinned, Origin::Fixed),
         }
@@ -241,14 +238,55 @@ pub fn base_image(
     Candidates::of(state, reported, &container, None).with_common_digest(None)
 }
 
-/// What the nodes have under a reference with a digest: one version for each platform.
-fn versions_of<'a>(
+/// Returns the [`ServiceSpec::local_tag`] for a spec whose image has its version.
+pub fn local_tag(
+    state: &State,
+    reported: &ReportedState,
+    spec: &ServiceSpec,
+    deploying_node: Option<NodeId>,
+) -> Option<LocalTag> {
+    let image = &spec.task.container.image;
+    if let Some(current) = state.service_named(spec.name.as_str())
+        && current.spec.task.container.image == *image
+    {
+        return current.spec.local_tag.clone();
+    }
+
+    let node = deploying_node.filter(|it| reported.has_reported_images(*it))?;
+    let tagged = reported.image_on(node, &image.without_digest()?);
+    Some(LocalTag {
+        node,
+        version: tagged.map(|it| it.version.clone()),
+    })
+}
+
+/// Returns the version that a user has pulled or tagged on a node to replace the `current` one.
+///
+/// A node keeps the tag on an old version while the service gets newer ones. So an older version
+/// counts only if the tag has moved to it since the service got its image.
+fn replacement_on<'a>(
+    node: NodeId,
     state: &'a State,
     reported: &'a ReportedState,
-    pinned: &ImageRef,
-) -> Vec<&'a NodeImage> {
+    current: &ServiceSpec,
+) -> Option<&'a NodeImage> {
+    let pinned = &current.task.container.image;
+    let tagged = reported.image_on(node, &pinned.without_digest()?)?;
+
+    // There is one version for each platform.
     let sources = reported.image_sources(state.nodes().map(|it| &**it), pinned);
-    sources.map(|(_, image)| image).collect()
+    let in_use: Vec<&NodeImage> = sources.map(|(_, image)| image).collect();
+    if tagged.is_copy || in_use.iter().any(|it| it.version == tagged.version) {
+        return None;
+    }
+
+    let created = in_use.iter().map(|it| it.created).max();
+    let is_newer = created.is_some_and(|it| tagged.created > it);
+    let has_moved = current.local_tag.as_ref().is_some_and(|before| {
+        before.node == node && before.version.as_ref() != Some(&tagged.version)
+    });
+
+    (is_newer || has_moved).then_some(tagged)
 }
 
 /// The platforms of the nodes that take tasks.
@@ -336,30 +374,6 @@ impl<'a> Candidates<'a> {
     fn is_newest_built(&self) -> bool {
         let is_built_by_skep = self.all.last().is_some_and(|it| !it.built_from.is_empty());
         is_built_by_skep || self.origin() == Origin::Node
-    }
-
-    /// Returns the version that a user has pulled or tagged to replace the one `in_use`.
-    ///
-    /// A node keeps the tag on an old version while the service runs elsewhere, so having the tag
-    /// is not enough: the version is newer than the one in use, or got the tag after that one.
-    fn pulled_by_user(
-        &self,
-        service: &Service,
-        in_use: &[&NodeImage],
-        on_deploying_node: Option<&NodeImage>,
-    ) -> Option<&'a NodeImage> {
-        let created = in_use.iter().map(|it| it.created).max();
-        let is_newer = |image: &NodeImage| created.is_some_and(|it| image.created > it);
-
-        self.all
-            .iter()
-            .copied()
-            .filter(|image| !image.is_copy)
-            .filter(|image| in_use.iter().all(|it| it.version != image.version))
-            .rfind(|image| {
-                let is_here = on_deploying_node == Some(image);
-                image.tagged > service.renewed.wall || (is_here && is_newer(image))
-            })
     }
 
     /// Makes this the version that counts. What other nodes have under the tag does not, because

@@ -186,6 +186,7 @@ fn of_service(service: &Service) -> Vec<Expectation<'_>> {
         labels: _,
         stack: _,
         endpoint: _,
+        local_tag: _,
     } = &service.spec;
 
     let mut all = vec![Expectation::Replicas(service)];

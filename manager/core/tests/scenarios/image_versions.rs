@@ -5,7 +5,9 @@ use common::image::{NodeImage, ResolveImage, build_digest};
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
 use common::{IdGen, NodeId, WallTime};
 use manager_core::planner::reported_state::ReportedState;
-use manager_core::requests::image_versions::{ImageVersion, RegistryAnswer, find, registry_client};
+use manager_core::requests::image_versions::{
+    ImageVersion, RegistryAnswer, find, local_tag, registry_client,
+};
 use manager_core::requests::{create_service, update_service};
 use manager_core::state::State;
 use manager_core::state::change::Change;
@@ -315,14 +317,45 @@ fn an_old_pull_on_the_deploying_node_is_no_downgrade() {
     let in_use = copy(&pulled(2));
     assert_eq!(deploy_without_pull(&["d2"], &[&pulled(1), &in_use]), "d2");
     assert_eq!(deploy_without_pull(&["d2"], &[&pulled(1)]), "d2");
+}
 
-    let tagged_again = NodeImage {
+/// The service got version 2 while the deploying node had `before` under the tag. Returns the
+/// version that a deployment chooses once that node has `after`.
+fn redeploy(before: Vec<NodeImage>, after: NodeImage) -> String {
+    let mut state = nodes();
+    let on_nodes = |on_a| reports(on_a, vec![copy(&pulled(2))]);
+
+    let mut spec = web("me/app:1@sha256:d2");
+    spec.local_tag = local_tag(&state, &on_nodes(before), &spec, Some(A));
+    let created = create_service(&state, spec, &mut IdGen::from_seed(1));
+    commit(&mut state, created.expect("it is valid").changes);
+
+    let reported = on_nodes(vec![after]);
+    let version = find(
+        &state,
+        &reported,
+        &web("me/app:1"),
+        ResolveImage::Missing,
+        Some(A),
+    );
+    version.on_nodes.to_string()
+}
+
+#[test]
+fn an_older_version_rolls_out_if_a_user_moves_the_tag_to_it() {
+    assert_eq!(redeploy(vec![pulled(2)], pulled(1)), "me/app:1@sha256:d1");
+    assert_eq!(redeploy(vec![], pulled(1)), "me/app:1@sha256:d1");
+}
+
+#[test]
+fn a_clock_that_ran_ahead_causes_no_downgrade() {
+    let left_behind = NodeImage {
         tagged: WallTime(u64::MAX),
         ..pulled(1)
     };
     assert_eq!(
-        deploy_without_pull(&["d2"], &[&tagged_again, &in_use]),
-        "d1"
+        redeploy(vec![left_behind.clone()], left_behind),
+        "me/app:1@sha256:d2"
     );
 }
 

@@ -201,6 +201,7 @@ impl Difference {
             || self.path.ends_with(".is_relative")
             || self.path.ends_with("].ipv6") && is_added_or_removed
             || self.path.starts_with("task.host_ports[")
+            || self.path.starts_with("local_tag")
             || matches!(
                 self.path.strip_prefix("labels."),
                 Some(STACK_DIRECTORY_LABEL | INHERITED_HOSTNAME_LABEL)
