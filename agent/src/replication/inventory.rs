@@ -6,6 +6,7 @@
 use super::records::{MARKER_EXTENSION, MARKERS, VOLUME_EXTENSION};
 use super::target::has_begun_installing;
 use super::{COPIES, Reports, describe, on_host_thread};
+use crate::engine::docker::lasting_path;
 use common::volume::VolumeName;
 use common::volume::lineage::Lineage;
 use common::volume::replication::ReplicatedVolume;
@@ -201,8 +202,8 @@ fn scan(links: &Path, skipped: &BTreeSet<SnapshotId>) -> io::Result<Found> {
 fn read_record(path: &Path) -> Option<KnownVolume> {
     let mut known: KnownVolume = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
 
-    // The protection from Docker's prune commands may have moved the files since, and left a link.
-    if let Ok(moved) = fs::canonicalize(&known.files.path) {
+    // Prune protection may have moved the files since, or moved them back.
+    if let Ok(moved) = fs::canonicalize(lasting_path(&known.files.path)) {
         known.files.path = moved;
     }
     Some(known)
@@ -220,24 +221,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_marker_is_found_after_its_volume_has_moved_behind_a_link() {
+    fn a_marker_is_found_after_prune_protection_has_moved_its_volume() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().canonicalize().unwrap();
-        let files = MarkedVolume {
-            path: root.join("_data"),
-            marker: root.join("marker"),
-        };
-        fs::create_dir(&files.path).unwrap();
-        files.mark_installed(Lineage::default(), 1, 1).unwrap();
+        let [original, linked] =
+            ["volumes/rows/_data", "skep-volumes/rows"].map(|it| root.join(it));
+        fs::create_dir_all(&original).unwrap();
+        fs::create_dir(root.join("skep-volumes")).unwrap();
 
         let name = VolumeName::new("rows");
+        let at = |path: &Path| MarkedVolume {
+            path: path.to_owned(),
+            marker: root.join("marker"),
+        };
         let inventory = Inventory::at(&root);
-        inventory.remember(&name, &files).unwrap();
+        let is_found = || {
+            let found = scan(&inventory.links(), &BTreeSet::new()).unwrap();
+            found.lineages.contains_key(&name)
+        };
+        at(&original)
+            .mark_installed(Lineage::default(), 1, 1)
+            .unwrap();
 
-        fs::rename(&files.path, root.join("protected")).unwrap();
-        std::os::unix::fs::symlink(root.join("protected"), &files.path).unwrap();
+        inventory.remember(&name, &at(&original)).unwrap();
+        fs::rename(&original, &linked).unwrap();
+        std::os::unix::fs::symlink(&linked, &original).unwrap();
+        assert!(is_found());
 
-        let found = scan(&inventory.links(), &BTreeSet::new()).unwrap();
-        assert!(found.lineages.contains_key(&name));
+        inventory.remember(&name, &at(&linked)).unwrap();
+        fs::remove_file(&original).unwrap();
+        fs::rename(&linked, &original).unwrap();
+        assert!(is_found());
     }
 }

@@ -64,7 +64,7 @@ pub(crate) use image_digests::DigestError;
 pub(crate) use inventory::FreeSpace;
 use patience::Patience;
 pub(crate) use processes::{Attached, Process};
-pub(crate) use prune_protection::LinkError;
+pub(crate) use prune_protection::{LinkError, lasting_path};
 pub(crate) use running_mounts::RunningMount;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -199,6 +199,17 @@ pub(crate) fn folder_of_volume(files: &Path) -> Option<PathBuf> {
     Some(volumes.join(files.file_name()?))
 }
 
+/// Returns the path that leads to a volume's files whether or not it is linked at the moment.
+pub(crate) fn lasting_path(files: &Path) -> PathBuf {
+    let is_linked = files
+        .parent()
+        .is_some_and(|it| it.ends_with(LINKED_VOLUMES));
+    match folder_of_volume(files) {
+        Some(folder) if is_linked => folder.join("_data"),
+        Some(_) | None => files.to_owned(),
+    }
+}
+
 pub(super) fn on_host<T: Send>(work: impl Fn() -> T + Sync) -> T {
     run_blocking(|| prefer_host_namespace(work))
 }
