@@ -1,5 +1,5 @@
 //! Short names of services and volumes, such as `web` for `notes_web`. A `container_name` is
-//! one too.
+//! one too, and so is Compose's name for a container, such as `notes-web-1`.
 //!
 //! Only the command line has them. A program that asks the managers whether `web` exists must not
 //! get another service.
@@ -118,7 +118,26 @@ impl ShortNames {
         {
             return Ok(format!("{service}.{task}"));
         }
-        Ok(given.to_owned())
+        let task = self.task_with_compose_name(given);
+        Ok(task.unwrap_or_else(|| given.to_owned()))
+    }
+
+    /// Returns `notes_web.2` for `notes-web-2`, unless that name could mean several services.
+    fn task_with_compose_name(&self, given: &str) -> Option<String> {
+        let (prefix, slot) = given.rsplit_once('-')?;
+        let slot: u32 = slot.parse().ok()?;
+
+        let has_prefix = |(name, stack): &&(Name, Option<Name>)| {
+            let key_in = |stack: &Name| prefix.strip_prefix(stack.as_str())?.strip_prefix('-');
+            stack.as_ref().is_some_and(|stack| {
+                key_in(stack).is_some_and(|key| name.as_str() == format!("{stack}_{key}"))
+            })
+        };
+
+        match Vec::from_iter(self.services.iter().filter(has_prefix))[..] {
+            [(name, _)] => Some(format!("{name}.{slot}")),
+            _ => None,
+        }
     }
 
     /// Like [`ShortNames::expand`], but the name of a stack means all its services. A service comes
@@ -233,6 +252,8 @@ mod tests {
                 "several stacks have web: choose notes_web or shop_web",
             ),
             (None, "postgres", "shop_db"),
+            (None, "shop-web-2", "shop_web.2"),
+            (None, "shop-web-x", "shop-web-x"),
             (None, "4fer2", "4fer2"),
         ];
         for (project, given, expected) in cases {
