@@ -55,17 +55,18 @@ pub(super) async fn remove(
 
 /// Once the stack is gone, Docker Compose would start without the data on a former primary.
 fn warning_for_moved_data(volume: &VolumeView) -> Option<String> {
+    let name = &volume.name;
     let primary = &volume.primary()?.node_name;
-    let is_left_behind = |it: &&SnapshotView| {
+    let is_left_behind = |it: &SnapshotView| {
         it.kind == SnapshotKind::FormerPrimary.as_str() && it.node_name != *primary
     };
-    let former = &volume.snapshots.iter().find(is_left_behind)?.node_name;
 
-    let name = &volume.name;
-    Some(format!(
-        "{name} has moved from {former} to {primary}. To use it on {former} without skep, first \
-         run `skep volume mv {name} {former}`"
-    ))
+    volume.snapshots.iter().any(is_left_behind).then(|| {
+        format!(
+            "{name} has moved, and its current data is on {primary}. To use it with Docker Compose \
+             on another node, first run `skep volume mv {name} NODE`"
+        )
+    })
 }
 
 /// Lists the configs and secrets of a stack, such as `secret db-password`. All versions of one have
