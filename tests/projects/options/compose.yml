@@ -67,6 +67,10 @@ services:
     uts: host
     userns_mode: host
 
+  watcher:
+    image: app:1
+    volumes: [/var/run/docker.sock:/var/run/docker.sock:ro]
+
   limits:
     image: app:1
     mem_limit: 64m
@@ -103,14 +107,20 @@ services:
         preferences: [{spread: node.labels.zone}]
         max_replicas_per_node: 2
       restart_policy: {condition: on-failure, delay: 1s, max_attempts: 3, window: 10s}
-      update_config: &policy
+      update_config:
         parallelism: 1
         delay: 1s
         failure_action: pause
         monitor: 1s
         max_failure_ratio: 0
         order: stop-first
-      rollback_config: *policy
+      rollback_config:
+        parallelism: 1
+        delay: 1s
+        failure_action: pause
+        monitor: 1s
+        max_failure_ratio: 0
+        order: stop-first
 
   setup:
     image: app:1

@@ -6,6 +6,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -48,6 +49,7 @@ Commands that wait exit with 0 on SIGTERM, except sleep.
   remove PATH            remove a file
   memory MIB             allocate memory, then wait
   get HOST:PORT[/PATH]   print the answer of a web server
+  status SOCKET REQUEST  print the status of a request such as `GET /info` to a Unix socket
   reach ADDRESS:PORT     exit with 0 if the host accepts or refuses a connection within a second
   -c COMMAND             run a command given as one word, because images use testbox as a shell";
 const CODE_USAGE: u8 = 2;
@@ -188,6 +190,7 @@ fn act(words: &[&str]) -> io::Result<u8> {
         }
         ["memory", mebibytes] => use_memory(number(mebibytes)),
         ["get", address] => io::stdout().write_all(fetch(address)?.as_bytes())?,
+        ["status", socket, request] => writeln!(io::stdout(), "{}", status_of(socket, request)?)?,
         ["produce", port, ms] => load::produce(number(port), milliseconds(ms))?,
         ["consume", to, clients, seconds] => load::consume(to, number(clients), number(seconds))?,
         ["webhook", port] => load::print_requests(number(port))?,
@@ -231,6 +234,17 @@ fn stamp(folder: &str) -> io::Result<()> {
         writeln!(file, "{}", Duration::from(clock.now()?).as_millis())?;
         sleep(STAMP_PERIOD);
     }
+}
+
+/// Returns a status such as `200 OK`.
+fn status_of(socket: &str, request: &str) -> io::Result<String> {
+    let mut stream = UnixStream::connect(socket)?;
+    stream.set_read_timeout(Some(REQUEST_LIMIT))?;
+    write!(stream, "{request} HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line)?;
+    Ok(line.trim_prefix("HTTP/1.1").trim().to_owned())
 }
 
 /// Answers all requests until the program exits.

@@ -69,7 +69,11 @@ fn an_application_lives_through_the_same_events() {
 fn containers_get_the_same_options() {
     let lab = pair::boot("options", 2);
     let mut pair = Pair::new(&lab, "options", Probes::default());
-    let running = [("process.1 health", "healthy"), ("replicas.2 version", "1")];
+    let running = [
+        ("process.1 health", "healthy"),
+        ("replicas.2 version", "1"),
+        ("watcher.1 answer to GET /containers/json", "200 OK"),
+    ];
 
     pair.deploy("deploy").expect(&running);
     pair.deploy("redeploy").expect(&running);
@@ -160,9 +164,14 @@ fn images_change_at_the_same_moments() {
         .expect(&[("pulled.1 version", "2"), ("registry asked", "no")]);
 
     publish("app", "3");
+    pair.run("docker tag $(docker inspect -f '{{.Image}}' $(container pulled)) app:previous");
     pair.run("docker pull -q rasp1:5000/app:stable");
     pair.deploy("docker-pull")
         .expect(&[("pulled.1 version", "3"), ("registry asked", "no")]);
+
+    pair.run("docker tag app:previous rasp1:5000/app:stable");
+    pair.deploy("docker-tag")
+        .expect(&[("pulled.1 version", "2"), ("registry asked", "no")]);
 
     pair.run("echo RELEASE=2 >>.env");
     pair.command("rebuild", "up -d --build", "stack deploy --yes --build")

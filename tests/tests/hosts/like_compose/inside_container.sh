@@ -15,6 +15,12 @@ while read -r _ target kind options _; do
 	case $kind:$target in tmpfs:/mnt/*) echo "tmpfs $target = $options" ;; esac
 done </proc/mounts
 
+if [ -S /var/run/docker.sock ]; then
+	for request in 'GET /containers/json' 'POST /containers/missing/stop'; do
+		echo "answer to $request = $(/testbox status /var/run/docker.sock "$request")"
+	done
+fi
+
 answer_of() {
 	timeout 2 wget -qO- "http://$1" 2>/dev/null || echo nothing
 }

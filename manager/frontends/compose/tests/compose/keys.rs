@@ -4,6 +4,7 @@
 use crate::support::{MemoryFiles, request};
 use compose::schema::{self, Key};
 use expect_test::{expect, expect_file};
+use saphyr_parser::{Event, Parser};
 use std::collections::BTreeMap;
 
 /// All keys in the schema of the Compose Specification. `*` stands for any name, `[]` for list
@@ -92,10 +93,14 @@ fn keys_md_is_up_to_date() {
     expect_file!["../../../../../docs/reference/compose-keys.md"].assert_eq(&text);
 }
 
-/// Compose ignores these keys, or they need hardware or a file system that simulated hosts lack.
-const NOT_COMPARED_WITH_COMPOSE: [&str; 8] = [
+/// Compose ignores or refuses these keys, or they need hardware or a file system that simulated
+/// hosts lack.
+const NOT_COMPARED_WITH_COMPOSE: [&str; 11] = [
     "x-",
     "template_driver",
+    "configs.*.external",
+    "secrets.*.external",
+    "secrets.*.content",
     "generic_resources",
     "gpus",
     "reservations.devices",
@@ -106,25 +111,54 @@ const NOT_COMPARED_WITH_COMPOSE: [&str; 8] = [
 
 #[test]
 fn the_differential_test_has_every_supported_key() {
-    let text = [
+    let projects = [
         include_str!("../../../../../tests/projects/files/compose.yml"),
         include_str!("../../../../../tests/projects/files/web/base.yml"),
         include_str!("../../../../../tests/projects/images/compose.yml"),
         include_str!("../../../../../tests/projects/networks/compose.yml"),
         include_str!("../../../../../tests/projects/options/compose.yml"),
         include_str!("../../../../../tests/projects/shop/compose.yml"),
-    ]
-    .concat();
+    ];
+    let used = Vec::from_iter(projects.into_iter().flat_map(key_paths));
 
     let is_compared = |path: &str| !NOT_COMPARED_WITH_COMPOSE.iter().any(|it| path.contains(it));
-    let is_used = |path: &str| text.contains(&format!("{}:", path.rsplit('.').next().unwrap()));
     let missing: Vec<String> = keys()
         .into_iter()
         .filter(|(path, status)| *status == Status::Supported && is_compared(path))
         .map(|(path, _)| path)
-        .filter(|path| !is_used(path))
+        .filter(|path| !used.iter().any(|it| matches(path, it)))
         .collect();
     assert_eq!(missing, [""; 0], "add them to a project in tests/projects");
+}
+
+/// Returns the path of each key in a YAML text, such as `services.web.ports.[].target`.
+fn key_paths(text: &str) -> Vec<String> {
+    const ITEM: &str = "[]";
+
+    // There is one entry for each open mapping or list. A mapping has `None` before each key.
+    let mut open: Vec<Option<String>> = Vec::new();
+    let mut paths = Vec::new();
+
+    for event in Parser::new_from_str(text) {
+        match event.expect("it is valid YAML").0 {
+            Event::MappingStart(..) => open.push(None),
+            Event::SequenceStart(..) => open.push(Some(ITEM.to_owned())),
+            Event::Scalar(key, ..) if open.last() == Some(&None) => {
+                open.pop();
+                open.push(Some(key.into_owned()));
+                paths.push(Vec::from_iter(open.iter().flatten().cloned()).join("."));
+            }
+            end_of_value => {
+                if matches!(end_of_value, Event::MappingEnd | Event::SequenceEnd) {
+                    open.pop();
+                }
+                if let Some(key) = open.last_mut() {
+                    key.take_if(|it| it != ITEM);
+                }
+            }
+        }
+    }
+    paths
 }
 
 /// A file with every supported key. No value is the default.
