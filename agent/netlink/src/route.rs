@@ -105,6 +105,7 @@ impl RouteSocket {
 }
 
 const IFF_UP: u32 = 1;
+const IFF_MULTICAST: u32 = 0x1000;
 const IFLA_BRPORT_MODE: u16 = 4;
 const IFLA_VXLAN_ID: u16 = 1;
 const IFLA_VXLAN_LOCAL: u16 = 4;
@@ -153,6 +154,11 @@ impl Vxlan {
     }
 }
 
+/// Begins a message about a device. Flags that are neither `set` nor `cleared` keep their values.
+fn device_header(index: u32, set: u32, cleared: u32) -> Attributes {
+    Attributes::after(&[0, index, set, set | cleared].map(u32::to_ne_bytes))
+}
+
 impl Entry for Device {
     const ADD: u16 = RTM_NEWLINK;
     const FLAGS: u16 = CREATE;
@@ -160,9 +166,8 @@ impl Entry for Device {
     const HEADER_BYTES: usize = 16;
 
     fn write(&self) -> Attributes {
-        let flags = if self.is_up { IFF_UP } else { 0 }.to_ne_bytes();
-        // The second copy selects the flags to change.
-        let content = Attributes::after(&[[0; 4], self.index.to_ne_bytes(), flags, flags])
+        let flags = if self.is_up { IFF_UP } else { 0 };
+        let content = device_header(self.index, flags, 0)
             .put(IFLA_IFNAME, &self.name)
             .put_some(IFLA_ADDRESS, self.mac)
             .put_some(IFLA_MTU, self.mtu.map(u32::to_ne_bytes));
@@ -239,7 +244,7 @@ impl ExpiringAddress {
     fn write(&self) -> Attributes {
         let lifetime = self.lifetime_seconds.to_ne_bytes();
         // The preferred and the valid lifetime, and two times that only the kernel sets.
-        // Without a preferred lifetime, Avahi does not announce the address as the machine's own.
+        // Without a preferred lifetime, Avahi announces only the other addresses of the device.
         let times = [[0; 4], lifetime, [0; 4], [0; 4]].concat();
         self.address
             .write()
@@ -260,15 +265,11 @@ impl Macvlan {
     fn write(&self) -> Attributes {
         const IFLA_MACVLAN_MODE: u16 = 1;
         const MODE_BRIDGE: u32 = 4;
-        let device = Device {
-            name: self.name.clone(),
-            mac: Some(self.mac),
-            is_up: true,
-            ..Device::default()
-        };
 
-        device
-            .write()
+        // Avahi would announce the address of a multicast device as one of this machine's.
+        device_header(0, IFF_UP, IFF_MULTICAST)
+            .put(IFLA_IFNAME, &self.name)
+            .put(IFLA_ADDRESS, self.mac)
             .put(IFLA_LINK, self.parent.to_ne_bytes())
             .nest(IFLA_LINKINFO, |it| {
                 let mode = |it: Attributes| it.put(IFLA_MACVLAN_MODE, MODE_BRIDGE.to_ne_bytes());

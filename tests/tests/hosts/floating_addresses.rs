@@ -76,6 +76,10 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
     };
     let first = wait_for_holder("it answers", &|_| true);
 
+    // Avahi leaves out devices without multicast.
+    let device = lab.host(first).shell("ip -o link | grep ipskep").ok();
+    assert!(!device.contains("MULTICAST"), "{device}");
+
     // The proxy repeats no POST, and the client none at all.
     std::thread::scope(|scope| {
         for address in [&address, &plain] {
