@@ -7,7 +7,7 @@ pub(crate) mod network_watch;
 mod ping;
 mod programs;
 
-use crate::engine::docker::{Docker, FreeSpace};
+use crate::engine::docker::Docker;
 use crate::engine::{ContainerEngine as _, EngineError, host, within};
 use crate::membership::Membership;
 use crate::network::Networks;
@@ -66,7 +66,7 @@ impl Doctor {
             }
             (Depth::WithLinks, None) | (Depth::Machine, _) => Vec::new(),
         };
-        let ((engine, engine_folder), firewall, time_service, wifi, voltage) = tokio::join!(
+        let ((engine, engine_folders), firewall, time_service, wifi, voltage) = tokio::join!(
             Box::pin(self.engine()),
             machine::firewall(),
             machine::time_service(),
@@ -97,7 +97,7 @@ impl Doctor {
             routes: host::routes(),
             wifi,
             voltage,
-            disks: machine::disks(engine_folder.into_iter().chain([self.data_dir.clone()])),
+            disks: machine::disks(engine_folders.into_iter().chain([self.data_dir.clone()])),
         };
 
         let own_address = facts.uplink.as_ref().map(|it| it.address);
@@ -124,10 +124,10 @@ impl Doctor {
         }
     }
 
-    /// Returns the state of the engine, and the folder with its data.
-    async fn engine(&self) -> (Option<Engine>, Option<PathBuf>) {
+    /// Returns the state of the engine, and the folders with its data.
+    async fn engine(&self) -> (Option<Engine>, Vec<PathBuf>) {
         let Some(docker) = &self.docker else {
-            return (None, None);
+            return (None, Vec::new());
         };
 
         let (pinged, described) = tokio::join!(
@@ -138,13 +138,13 @@ impl Doctor {
         let engine = match described {
             Ok(description) => {
                 let version = description.engine.version;
-                let space = within(ENGINE_LIMIT, docker.free_space_in_known_folder()).await;
-                let folder = space.ok().map(|FreeSpace { folder, .. }| folder);
-                return (Some(Engine::Running { version }), folder);
+                let known = within(ENGINE_LIMIT, docker.known_folders()).await;
+                let folders = known.map_or_default(|it| vec![it.data_root, it.images]);
+                return (Some(Engine::Running { version }), folders);
             }
             // Without a daemon, only the user lacks the permission.
             Err(EngineError::Forbidden { .. }) if self.daemon == Daemon::Stopped => {
-                return (None, None);
+                return (None, Vec::new());
             }
             Err(EngineError::Unresponsive { .. }) if pinged.is_ok() => Engine::Busy,
             Err(EngineError::Unresponsive { .. }) => Engine::Hanging,
@@ -155,7 +155,7 @@ impl Doctor {
                 reason: error.to_string(),
             },
         };
-        (Some(engine), None)
+        (Some(engine), Vec::new())
     }
 }
 

@@ -26,6 +26,13 @@ pub(super) struct InspectedImage {
     image: NodeImage,
 }
 
+/// Where the engine stores its files. With the containerd store, they can be on two disks.
+#[derive(Debug, Clone)]
+pub(crate) struct EngineFolders {
+    pub(crate) data_root: PathBuf,
+    pub(crate) images: PathBuf,
+}
+
 impl Docker {
     /// Returns all images by the engine's ID. Inspects an image again only if its tags change.
     pub(crate) async fn inventory(&self) -> EngineResult<BTreeMap<String, NodeImage>> {
@@ -89,29 +96,38 @@ impl Docker {
 
     /// Returns the free space of the disk where the engine stores images.
     pub(crate) async fn free_space_for_images(&self) -> EngineResult<FreeSpace> {
-        let client = self.client().await?;
-        let info = self.quickly(Box::pin(client.info())).await?;
-        FreeSpace::of(image_folder(&info))
+        FreeSpace::of(self.folders().await?.images)
     }
 
     /// Returns the free space of the engine's data root, which has the volumes.
     pub(crate) async fn free_space(&self) -> EngineResult<FreeSpace> {
+        FreeSpace::of(self.folders().await?.data_root)
+    }
+
+    pub(crate) async fn free_space_in_known_folder(&self) -> EngineResult<FreeSpace> {
+        FreeSpace::of(self.known_folders().await?.data_root)
+    }
+
+    async fn folders(&self) -> EngineResult<EngineFolders> {
         let client = self.client().await?;
         let info = self.quickly(Box::pin(client.info())).await?;
 
-        let folder = PathBuf::from(info.docker_root_dir.unwrap_or_default());
-        *self.data_root.lock().await = Some(folder.clone());
-        FreeSpace::of(folder)
+        let folders = EngineFolders {
+            images: image_folder(&info),
+            data_root: info.docker_root_dir.unwrap_or_default().into(),
+        };
+        *self.folders.lock().await = Some(folders.clone());
+        Ok(folders)
     }
 
-    /// Returns the free space for display. It reuses the folder of the last call, because asking
-    /// the engine for it takes longer than all the rest of a status.
-    pub(crate) async fn free_space_in_known_folder(&self) -> EngineResult<FreeSpace> {
-        let known = self.data_root.lock().await.clone();
-        let Some(folder) = known else {
-            return self.free_space().await;
-        };
-        FreeSpace::of(folder)
+    /// Returns the folders for display. It reuses those of the last call, because asking the engine
+    /// takes longer than all the rest of a status.
+    pub(crate) async fn known_folders(&self) -> EngineResult<EngineFolders> {
+        let known = self.folders.lock().await.clone();
+        match known {
+            Some(folders) => Ok(folders),
+            None => self.folders().await,
+        }
     }
 
     pub(crate) async fn create_volume(

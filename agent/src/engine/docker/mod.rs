@@ -97,7 +97,7 @@ pub struct Docker {
     /// The IDs of the images that are known to be on the disk. It is `None` before the first list.
     flushed_images: Arc<Mutex<Option<BTreeSet<String>>>>,
     /// Where the engine had its data when it was last asked.
-    data_root: Arc<Mutex<Option<std::path::PathBuf>>>,
+    folders: Arc<Mutex<Option<inventory::EngineFolders>>>,
     /// Whether containers of an earlier membership may exist.
     has_leftovers: Arc<AtomicBool>,
     /// Whether a container may have been created since the last listing that found none.
@@ -126,7 +126,7 @@ impl Docker {
             client: Arc::default(),
             inspected_images: Arc::default(),
             flushed_images: Arc::default(),
-            data_root: Arc::default(),
+            folders: Arc::default(),
             has_leftovers: Arc::default(),
             had_containers: Arc::new(true.into()),
             node: Arc::default(),
