@@ -91,22 +91,23 @@ pub(super) fn config(stack: &str, key: &str, fields: &Fields<'_>) -> Option<Conf
 
 /// Reads the content of a config or secret, which must have exactly one source.
 fn content(key: &str, fields: &Fields<'_>) -> Option<Content> {
-    let is_generated = fields.is_given("x-generate");
     let sources = ["file", "environment", "content"];
     let count = sources
         .iter()
         .filter(|it| fields.node(it).is_some())
         .count();
-    if count + usize::from(is_generated) != 1 {
+
+    // Compose ignores `x-generate`, so a source beside it must count here too.
+    if count == 0 && fields.is_given("x-generate") {
+        return fields.choice("x-generate", &[("password", Content::GeneratedPassword)]);
+    }
+    if count != 1 {
         let text = format!("{} needs exactly one source for its content", quote(key));
         let hint = "set `file`, `environment`, `content` or `external: true`";
         fields.report.error(Fault::new(fields.at, text).hint(hint));
         return None;
     }
 
-    if is_generated {
-        return fields.choice("x-generate", &[("password", Content::GeneratedPassword)]);
-    }
     if let Some(path) = fields.non_empty_text("file") {
         return Some(Content::File(PathBuf::from(path)));
     }

@@ -494,6 +494,18 @@ fn declared_configs_and_secrets() {
 }
 
 #[test]
+fn a_secret_with_a_source_is_not_generated() {
+    let text = "services: {a: {image: a, secrets: [s]}}\n\
+                secrets: {s: {x-generate: password, file: s}}\n";
+
+    let configs = spec::configs(&loaded(text, |_| {})).expect("the project is valid");
+    assert!(matches!(
+        configs[0].content,
+        compose::model::Content::File(_)
+    ));
+}
+
+#[test]
 fn other_spellings_that_docker_accepts_have_the_same_meaning() {
     let converted = |service: &str| {
         let text = format!("services: {{a: {{image: a, {service}}}}}");
