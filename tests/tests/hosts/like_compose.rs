@@ -77,6 +77,13 @@ fn containers_get_the_same_options() {
 
     pair.deploy("deploy").expect(&running);
     pair.deploy("redeploy").expect(&running);
+
+    // This service has no `restart`, so only skep starts it again.
+    let crash = "old=$(container namespaces); docker kill $old";
+    let wait = "for _ in $(seq 60); do container namespaces | grep -v $old && break; sleep 1; done";
+    pair.prepare(crash, &format!("{crash}; {wait}"));
+    pair.event("exit", "true").expect(&running);
+
     pair.down();
     pair.finish();
 }
