@@ -33,6 +33,7 @@ const SEARCHES_MAX: u32 = 5;
 const SEARCH_DELAY: Duration = Duration::from_secs(1);
 
 const NOT_ON_ANY_NODE: &str = "no node has it for this platform";
+const NEVER_COPIED: &str = "`--image-share never` forbids a copy from another node";
 const NEVER_PULLED: &str = "the service never pulls it: build it on a node, or use `--pull missing \
                             --image-share prefer`";
 
@@ -175,8 +176,10 @@ impl Images {
         match request.share {
             ImageShare::Only => {}
             ImageShare::Prefer if !request.is_update => {}
-            ImageShare::Prefer | ImageShare::Never => {
-                return self.pull(request, login, progress).await;
+            ImageShare::Prefer => return self.pull(request, login, progress).await,
+            ImageShare::Never => {
+                let pulled = self.pull(request, login, progress).await;
+                return pulled.map_err(|it| with_reason(NEVER_COPIED, it));
             }
         }
 
@@ -238,10 +241,7 @@ impl Images {
         match pulled {
             // Another attempt can succeed, because other nodes have the image.
             Err(_) if may_be_copied => Err(failure),
-            Err(OperationFailure::NoSuchImage { detail }) => {
-                Err(no_such_image(&format!("{NOT_ON_ANY_NODE}, and {detail}")))
-            }
-            pulled => pulled,
+            pulled => pulled.map_err(|it| with_reason(NOT_ON_ANY_NODE, it)),
         }
     }
 
@@ -266,6 +266,11 @@ impl Images {
     ) -> Result<(), PrefetchError> {
         let image: ImageRef = request.reference.parse()?;
         let platform = request.platform.map(Platform::try_from).transpose()?;
+
+        // A takeover waits for this, so an image that is here must not queue behind other copies.
+        if self.has(&image, platform.as_ref()).await {
+            return Ok(());
+        }
 
         // Each copy checks the free space only for itself.
         let _one_at_a_time = self.prefetching.lock().await;
@@ -329,6 +334,16 @@ fn find_request(request: &ImageRequest) -> v1::FindImageRequest {
         never_pull: request.share == ImageShare::Only,
         ..Default::default()
     }
+}
+
+/// Adds to the failure of a pull why the image wasn't copied instead.
+fn with_reason(reason: &str, mut failure: OperationFailure) -> OperationFailure {
+    if let OperationFailure::NoSuchImage { detail }
+    | OperationFailure::RegistryUnreachable { detail } = &mut failure
+    {
+        *detail = format!("{reason}, and {detail}");
+    }
+    failure
 }
 
 fn no_such_image(detail: &str) -> OperationFailure {

@@ -194,6 +194,10 @@ impl Images {
             },
         };
 
+        // The source may be busy with other images, and reads this one before it sends anything.
+        let waiting = format!("waiting for {} to send the image", peer.name);
+        arrival.progress.show(waiting);
+
         let mut loading = Box::pin(async {
             let loaded = self.docker.load_image(archive).await;
             loaded.map_err(|error| ReceiveError::Refused(error.to_string()))
@@ -359,7 +363,10 @@ impl Progress<'_> {
             total => format!(" of {}", megabytes(total.max(bytes))),
         };
         let message = format!("image from {}: {}{total} MB", self.source, megabytes(bytes));
+        self.show(message);
+    }
 
+    fn show(&self, message: String) {
         let report = PullProgress {
             image: self.image.full().to_owned(),
             message,

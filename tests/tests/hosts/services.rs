@@ -41,10 +41,9 @@ fn tasks_run_on_nodes_that_have_the_image() {
         "the node without the image must reject one task: {refused:?}"
     );
     assert_eq!(text(&refused[0], "Node"), "rasp2");
-    assert!(
-        text(&refused[0], "Error").contains("No such image: consumer"),
-        "{refused:?}"
-    );
+    let error = text(&refused[0], "Error");
+    assert!(error.contains("No such image: consumer"), "{error}");
+    assert!(error.contains("`--image-share never` forbids"), "{error}");
     let table = manager.skep(&["service", "ps", "consumer"]).ok();
     assert!(
         table.contains(r" \_ consumer."),
