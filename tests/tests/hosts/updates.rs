@@ -101,11 +101,10 @@ fn an_update_replaces_all_replicas_and_can_be_rolled_back() {
     )
     .ok();
     assert!(all_run(manager, "box:2"), "{:?}", tasks(manager, "web"));
-    assert_eq!(
-        ran_since(&lab, "web", since, REPLICAS),
-        6..=7,
-        "start-first replaces one task at a time"
-    );
+
+    // As in Swarm, the next task starts while the replaced ones stop, so there is no upper limit.
+    let ran = ran_since(&lab, "web", since, REPLICAS);
+    assert_eq!(*ran.start(), REPLICAS, "each new task starts first");
     assert_eq!(state(manager), "completed");
     unrelated_updates_restart_nothing(&lab);
 }
