@@ -137,7 +137,11 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
     skep(&lab, "volume mv --yes /root/shop/report rasp1").ok();
     assert_data_has_lived_on(&lab, host, 4);
 
-    skep(&lab, "stack rm shop").ok();
+    let removed = host.shell("skep stack rm shop 2>&1").ok();
+    assert!(
+        removed.contains(&format!("hostname: {hostname:?}")),
+        "{removed}"
+    );
     host.docker(&["start", &renamed]).ok();
     assert_data_has_lived_on(&lab, host, 5);
 }

@@ -7,12 +7,14 @@ use crate::terminal::progress::Verbosity;
 use client::{Client, POLL_INTERVAL};
 use common::command::{Command, Risks};
 use common::config::ConfigKind;
+use common::service::ServiceSpec;
+use common::service::hostname::INHERITED_HOSTNAME_LABEL;
 use common::status::TaskView;
 use common::status::volume::SnapshotView;
 use common::status::volume::VolumeView;
 use common::volume::snapshot::SnapshotKind;
 use common::{Name, ServiceId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,19 +28,23 @@ pub(super) async fn remove(
 ) -> Result<(), CliError> {
     // These are IDs, since new services may be created with the same names.
     let mut services = BTreeSet::new();
-    let mut names = BTreeSet::new();
+    let mut specs = BTreeMap::new();
     let mut descriptions = Vec::new();
     for stack in stacks {
         for view in client.stack_services(stack).await? {
             services.insert(view.service.id);
-            names.insert(view.service.spec.name.to_string());
             descriptions.push(format!("service {}", view.service.spec.name));
+            specs.insert(view.service.spec.name.to_string(), view.service.spec);
         }
         descriptions.extend(describe_configs(client, stack).await?);
     }
 
     let mut volumes = client.volumes(&[]).await?;
-    volumes.retain(|it| it.services.iter().any(|service| names.contains(service)));
+    volumes.retain(|it| {
+        it.services
+            .iter()
+            .any(|service| specs.contains_key(service))
+    });
 
     let command = Command::RemoveStacks {
         stacks: stacks.iter().map(ToString::to_string).collect(),
@@ -46,6 +52,9 @@ pub(super) async fn remove(
     client.execute(&command, Risks::Refuse).await?;
     out::lines(descriptions.iter().map(|it| format!("Removing {it}")))?;
     out::warnings(volumes.iter().filter_map(warning_for_moved_data));
+
+    specs.retain(|name, _| volumes.iter().any(|it| it.services.contains(name)));
+    out::warnings(specs.values().filter_map(warning_for_hostname));
 
     if waiting.detach {
         return Ok(());
@@ -67,6 +76,16 @@ fn warning_for_moved_data(volume: &VolumeView) -> Option<String> {
              on another node, first run `skep volume mv {name} NODE`"
         )
     })
+}
+
+/// The host name from a takeover is in no file, so it ends with the service.
+fn warning_for_hostname(spec: &ServiceSpec) -> Option<String> {
+    let hostname = spec.labels.get(INHERITED_HOSTNAME_LABEL)?;
+    Some(format!(
+        "{} will start with a new host name. If it stores its data under that name, as RabbitMQ \
+         does, first add `hostname: \"{hostname}\"` to its Compose file",
+        spec.name
+    ))
 }
 
 /// Lists the configs and secrets of a stack, such as `secret db-password`. All versions of one have
