@@ -154,6 +154,54 @@ fn start_first_starts_the_new_task_before_it_stops_the_old_one() {
 }
 
 #[test]
+fn start_first_replaces_one_slot_after_the_other() {
+    check(
+        "node a
+         service web replicas=3 order=start-first
+         settle
+         update web image=web:2
+         settle",
+        expect![[r#"
+            web.1 on a new
+            web.2 on a new
+            web.3 on a new
+            --
+            --
+            --
+            --
+            next plan in 599999 ms
+            web.1 on a prepared web:2
+            --
+            next plan in 599998 ms
+            web.1 on a running
+            web.2 on a prepared web:2
+            --
+            next plan in 599999 ms
+            web.1 on a shutdown
+            --
+            next plan in 599998 ms
+            --
+            next plan in 599997 ms
+            web.2 on a running
+            web.3 on a prepared web:2
+            --
+            next plan in 599999 ms
+            web.2 on a shutdown
+            --
+            next plan in 599998 ms
+            web.3 on a running
+            --
+            next plan in 4999 ms
+            web.3 on a shutdown
+            --
+            next plan in 4998 ms
+            --
+            next plan in 4997 ms
+        "#]],
+    );
+}
+
+#[test]
 fn tasks_that_satisfy_the_new_spec_are_not_restarted() {
     check(
         "node a label=zone=west
