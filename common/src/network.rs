@@ -1,9 +1,9 @@
 //! Networks, published ports and the network settings of services.
 
+pub mod connections;
 pub mod external;
 pub mod floating;
 mod interfaces;
-pub mod ledger;
 pub mod map;
 pub mod ports;
 pub mod proxies;

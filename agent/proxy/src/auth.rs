@@ -3,10 +3,10 @@
 //! If the check is impossible, the request is refused.
 
 use crate::body::Body;
+use crate::client::Client;
 use crate::forward::Forwarding;
 use crate::headers;
 use crate::pages::ErrorPage;
-use crate::server::Client;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use common::Name;

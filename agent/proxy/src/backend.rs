@@ -5,23 +5,20 @@
 
 mod transport;
 
-use crate::memory::{self, CHUNK_BYTES, HEAD_BYTES_MAX, ShortReads, TASK_WINDOW_BYTES};
-use crate::server::{Executor, Shared};
+use crate::client::Client;
+use crate::limits::{HEAD_BYTES_MAX, SEND_BUFFER_BYTES, TASK_WINDOW_BYTES};
 use crate::silence::LimitSilence;
 use crate::upload::Upload;
 use agent_core::proxy::{Target, TargetState};
 use bytes::Bytes;
 use common::TaskId;
 use common::domains::{DomainName, Route, RouteProtocol};
-use common::network::ledger::{Destination, Owner};
 use futures_util::future::select;
 use http::{Request, Response};
 use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::TokioIo;
-use runtime::net::budget::{Account, Charge};
-use runtime::net::observed::Observed;
 use runtime::supervisor::{OnFailure, Scope};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -70,15 +67,14 @@ pub(crate) struct Backend {
 struct Pool {
     /// The one that has been idle for the shortest time is the last.
     idle: Vec<Idle>,
-    /// It exists while there is a task that closes the idle connections.
-    account: Option<Arc<Account>>,
+    /// Whether there is a task that closes the idle connections.
+    has_cleaner: bool,
 }
 
 #[derive(Debug)]
 struct Idle {
     sender: Sender,
     since: Instant,
-    _charge: Charge,
 }
 
 #[derive(Debug)]
@@ -95,8 +91,18 @@ enum Sender {
 #[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) backend: Arc<Backend>,
-    shared: Arc<Shared>,
+    client: Arc<Client>,
     sender: Option<Sender>,
+}
+
+/// Lets hyper start the tasks of an HTTP/2 connection.
+#[derive(Debug, Clone)]
+struct Executor(Scope);
+
+impl<F: Future + Send + 'static> hyper::rt::Executor<F> for Executor {
+    fn execute(&self, work: F) {
+        drive(&self.0, work);
+    }
 }
 
 impl BackendKey {
@@ -176,53 +182,29 @@ impl Backend {
         Some(found.sender)
     }
 
-    fn put_idle(self: &Arc<Backend>, shared: &Shared, sender: Sender) {
+    fn put_idle(self: &Arc<Backend>, scope: &Scope, sender: Sender) {
         let mut pool = self.pool();
         if self.state() != TargetState::Serving || pool.idle.len() >= IDLE_CONNECTIONS_MAX {
             return;
         }
 
-        let has_cleaner = pool.account.is_some();
-        let account = pool
-            .account
-            .get_or_insert_with(|| self.open_account(shared));
-        if !has_cleaner {
-            let cleaner = Arc::clone(self).close_idle_connections(Arc::clone(account));
-            let scope = &shared.scope;
+        if !std::mem::replace(&mut pool.has_cleaner, true) {
+            let cleaner = Arc::clone(self).close_idle_connections();
             scope.spawn_until_cancelled("idle connections", OnFailure::Log, cleaner);
         }
 
-        let idle = Idle {
-            sender,
-            since: Instant::now(),
-            _charge: account.open_stream(self.used_connection_bytes()),
-        };
-        pool.idle.push(idle);
-    }
-
-    /// Returns an account for connections that belong to no client any more.
-    fn open_account(&self, shared: &Shared) -> Arc<Account> {
-        shared.budget.open(Owner {
-            client: self.key.address.ip(),
-            is_local: false,
-            site: Destination::Server,
-        })
-    }
-
-    /// The buffers of a connection keep the size that its requests have needed.
-    fn used_connection_bytes(&self) -> usize {
-        memory::of_task_connection(self.key.protocol) + HEAD_BYTES_MAX
+        let since = Instant::now();
+        pool.idle.push(Idle { sender, since });
     }
 
     /// Ends with the last idle connection, so that an idle proxy never wakes up.
-    async fn close_idle_connections(self: Arc<Backend>, account: Arc<Account>) {
+    async fn close_idle_connections(self: Arc<Backend>) {
         loop {
-            let pause = Box::pin(tokio::time::sleep(REUSE_WITHIN));
-            let is_evicted = account.run(pause).await.is_none();
+            tokio::time::sleep(REUSE_WITHIN).await;
 
             let mut pool = self.pool();
             pool.idle.retain(|it| it.since.elapsed() < REUSE_WITHIN);
-            if is_evicted || pool.idle.is_empty() {
+            if pool.idle.is_empty() {
                 *pool = Pool::default();
                 return;
             }
@@ -234,48 +216,27 @@ impl Backend {
         let stream = LimitSilence::new(stream, self.key.idle_timeout);
 
         match self.key.protocol {
-            RouteProtocol::Http => self.start_http1(scope, stream).await,
+            RouteProtocol::Http => start_http1(scope, stream).await,
             RouteProtocol::Https => {
                 let handshake = Box::pin(transport::start_tls(&self.key, stream));
                 let encrypted = timeout(HANDSHAKE_LIMIT, handshake).await??;
-                self.start_http1(scope, encrypted).await
+                start_http1(scope, encrypted).await
             }
             RouteProtocol::H2c => {
                 let mut builder = http2::Builder::new(Executor(scope.clone()));
                 builder
-                    .max_send_buf_size(CHUNK_BYTES)
+                    .max_send_buf_size(SEND_BUFFER_BYTES)
                     .initial_stream_window_size(TASK_WINDOW_BYTES)
                     .initial_connection_window_size(TASK_WINDOW_BYTES);
 
                 let (sender, connection) = builder
-                    .handshake(TokioIo::new(Observed::new(stream, ShortReads)))
+                    .handshake(TokioIo::new(stream))
                     .await
                     .map_err(io::Error::other)?;
-                self.drive(scope, connection);
+                drive(scope, connection);
                 Ok(Sender::Http2(sender))
             }
         }
-    }
-
-    async fn start_http1(
-        &self,
-        scope: &Scope,
-        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    ) -> io::Result<Sender> {
-        let mut builder = http1::Builder::new();
-        builder.max_buf_size(HEAD_BYTES_MAX);
-
-        let handshake = builder.handshake(TokioIo::new(Observed::new(stream, ShortReads)));
-        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        let (_exists, dropped) = oneshot::channel();
-        self.drive(scope, select(connection.with_upgrades(), dropped));
-        Ok(Sender::Http1 { sender, _exists })
-    }
-
-    /// The request on the connection gets its error too.
-    fn drive(&self, scope: &Scope, connection: impl Future<Output: Send> + Send + 'static) {
-        let connection = Box::pin(connection);
-        scope.spawn_until_cancelled("backend", OnFailure::Log, async { drop(connection.await) });
     }
 }
 
@@ -303,7 +264,7 @@ impl Sender {
 }
 
 impl Exchange {
-    pub(crate) fn begin(backend: &Arc<Backend>, shared: &Arc<Shared>) -> Exchange {
+    pub(crate) fn begin(backend: &Arc<Backend>, client: &Arc<Client>) -> Exchange {
         backend.open_requests.fetch_add(1, Relaxed);
         backend
             .last_turn
@@ -311,7 +272,7 @@ impl Exchange {
 
         Exchange {
             backend: Arc::clone(backend),
-            shared: Arc::clone(shared),
+            client: Arc::clone(client),
             sender: backend.take_idle(),
         }
     }
@@ -321,7 +282,7 @@ impl Exchange {
     }
 
     pub(crate) async fn connect(&mut self) -> io::Result<()> {
-        let mut sender = self.backend.connect(&self.shared.scope).await?;
+        let mut sender = self.backend.connect(&self.client.shared.scope).await?;
         sender.ready().await.map_err(io::Error::other)?;
 
         self.sender = Some(sender);
@@ -348,25 +309,41 @@ impl Drop for Exchange {
         let Some(mut sender) = self.sender.take() else {
             return;
         };
+        let scope = &self.client.shared.scope;
         if sender.is_ready() {
-            return self.backend.put_idle(&self.shared, sender);
+            return self.backend.put_idle(scope, sender);
+        }
+        if sender.is_closed() {
+            return;
         }
 
-        // hyper has not seen the end of the exchange yet, still uploads, or closes the connection.
+        // hyper has not seen the end of the exchange yet, or is still uploading.
         let backend = Arc::clone(&self.backend);
-        let shared = Arc::clone(&self.shared);
-        let reuse = async move {
-            if sender.is_closed() {
-                return;
+        let scope = scope.clone();
+        self.client.spawn("reuse", async move {
+            if sender.ready().await.is_ok() {
+                backend.put_idle(&scope, sender);
             }
-            let account = backend.open_account(&shared);
-            account.grow(backend.used_connection_bytes() + memory::CHUNKS_PER_BODY * CHUNK_BYTES);
-
-            if let Some(Ok(())) = account.run(Box::pin(sender.ready())).await {
-                backend.put_idle(&shared, sender);
-            }
-        };
-        let scope = &self.shared.scope;
-        scope.spawn_until_cancelled("reuse", OnFailure::Log, reuse);
+        });
     }
+}
+
+async fn start_http1(
+    scope: &Scope,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> io::Result<Sender> {
+    let mut builder = http1::Builder::new();
+    builder.max_buf_size(HEAD_BYTES_MAX);
+
+    let handshake = builder.handshake(TokioIo::new(stream));
+    let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+    let (_exists, dropped) = oneshot::channel();
+    drive(scope, select(connection.with_upgrades(), dropped));
+    Ok(Sender::Http1 { sender, _exists })
+}
+
+/// Runs a connection in the background. If it fails, its request gets the error.
+fn drive(scope: &Scope, connection: impl Future + Send + 'static) {
+    let connection = Box::pin(connection);
+    scope.spawn_until_cancelled("backend", OnFailure::Log, async { drop(connection.await) });
 }

@@ -1,7 +1,7 @@
 //! The body of an answer. That of a task is passed on frame by frame, without a buffer.
 
 use crate::backend::Exchange;
-use crate::server::OpenRequest;
+use crate::client::OpenRequest;
 use agent_core::proxy::TargetState;
 use bytes::Bytes;
 use common::TaskId;
@@ -13,14 +13,13 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
 pub(crate) struct Body {
     content: Either<Incoming, Full<Bytes>>,
     exchange: Option<Exchange>,
-    pub(crate) request: Option<Arc<OpenRequest>>,
+    pub(crate) request: Option<OpenRequest>,
     /// The task that has answered.
     pub(crate) task: Option<TaskId>,
     /// The body is cut off when its backend has this state, or a later one.
@@ -57,16 +56,6 @@ impl Body {
         }
     }
 
-    /// The limit of its route for a stall, if the body is that of a task.
-    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
-        self.exchange.as_ref().map(|it| it.backend.key.idle_timeout)
-    }
-
-    /// Frees the connection to the task, after the last frame.
-    pub(crate) fn release_task(&mut self) {
-        self.exchange = None;
-    }
-
     fn poll_ending(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(exchange) = &self.exchange else {
             return Poll::Pending;
@@ -96,10 +85,10 @@ impl http_body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let polled = Pin::new(&mut self.content).poll_frame(context);
 
-        if let Poll::Ready(Some(Ok(frame))) = &polled
+        if polled.is_ready()
             && let Some(request) = &self.request
         {
-            request.record_downloaded(frame);
+            request.client.record_progress();
         }
         if polled.is_pending() && self.poll_ending(context).is_ready() {
             let error = io::Error::from(io::ErrorKind::ConnectionAborted);

@@ -49,8 +49,8 @@ pub struct Report {
     pub traffic: TrafficReport,
     /// Under load, these are only the newest ones.
     pub requests: VecDeque<LoggedRequest>,
-    /// Whether a connection was closed, because all clients together needed too much memory.
-    pub was_full: bool,
+    /// The connections that were refused or closed while in use, because the proxy was at a limit.
+    pub dropped_connections: u64,
 }
 
 /// What a new proxy writes to its standard output.

@@ -2,12 +2,11 @@
 
 use crate::backend::{Backend, Exchange, RequestBody};
 use crate::body::Body;
+use crate::client::{Client, OpenRequest};
 use crate::headers;
-use crate::memory;
 use crate::pages::ErrorPage;
 use crate::routing::Routing;
-use crate::server::Client;
-use crate::upload::Upload;
+use crate::upload::{BadUpload, Upload};
 use agent_core::proxy::{RequestFacts, SiteRoute, TargetState};
 use common::TaskId;
 use common::domains::{Route, RouteProtocol};
@@ -19,9 +18,7 @@ use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use runtime::net::observed::Observed;
-use runtime::supervisor::OnFailure;
-use std::error::Error as _;
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +65,7 @@ impl<'a> Forwarding<'a> {
         let upgrade = headers::requested_upgrade(&head).zip(head.extensions.remove());
         headers::prepare_for_task(&mut head.headers, host, facts.client, facts.is_https);
 
-        // The length is the one that hyper or h2 enforces, whatever the client has written.
+        // The length is the one that hyper enforces, whatever the client has written.
         if head.headers.remove(header::CONTENT_LENGTH).is_some()
             && let Some(length) = body.as_ref().map_or(Some(0), |it| it.size_hint().exact())
         {
@@ -160,7 +157,7 @@ impl<'a> Forwarding<'a> {
             return Ok(Tried::NoTaskLeft(page));
         };
 
-        let mut exchange = Exchange::begin(backend, &self.client.shared);
+        let mut exchange = Exchange::begin(backend, self.client);
         match self.send(&mut exchange, route).await? {
             Some(response) => self.pass_on(response, exchange).map(Tried::Answered),
             None => {
@@ -218,7 +215,11 @@ impl<'a> Forwarding<'a> {
                     return Ok(None);
                 }
 
-                if is_timeout(&error.into_error()) {
+                let error = error.into_error();
+                if cause_of::<BadUpload>(&error).is_some() {
+                    return Err(ErrorPage::Malformed);
+                }
+                if cause_of::<io::Error>(&error).is_some_and(is_timeout) {
                     return Err(ErrorPage::NoAnswer);
                 }
             }
@@ -314,11 +315,8 @@ impl<'a> Forwarding<'a> {
             headers::set_upgrade(response.headers_mut(), protocol);
 
             let of_task = hyper::upgrade::on(&mut response);
-            let tunnel = tunnel(Arc::clone(self.client), of_client, of_task, exchange);
-            self.client
-                .shared
-                .scope
-                .spawn_until_cancelled("tunnel", OnFailure::Log, tunnel);
+            let tunnel = tunnel(self.client.open_request(), of_client, of_task, exchange);
+            self.client.spawn("tunnel", tunnel);
 
             let mut body = Body::of_text(String::new());
             body.task = Some(task);
@@ -332,24 +330,27 @@ impl<'a> Forwarding<'a> {
     }
 }
 
-fn is_timeout(error: &hyper::Error) -> bool {
-    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
-    cause.is_some_and(|it| it.kind() == io::ErrorKind::TimedOut)
+fn cause_of<E: Error + 'static>(error: &hyper::Error) -> Option<&E> {
+    let mut causes = std::iter::successors(error.source(), |it| (*it).source());
+    causes.find_map(|it| it.downcast_ref())
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::TimedOut
 }
 
 /// Ends when the task is about to stop, so that the client connects to another one.
-async fn tunnel(client: Arc<Client>, of_client: OnUpgrade, of_task: OnUpgrade, exchange: Exchange) {
+async fn tunnel(_open: OpenRequest, of_client: OnUpgrade, of_task: OnUpgrade, exchange: Exchange) {
     let copy = async {
-        let charge = client.account.open_stream(memory::TUNNEL_BYTES);
-        let mut one = Observed::new(TokioIo::new(of_client.await.ok()?), charge);
-        let mut other = TokioIo::new(of_task.await.ok()?);
-        tokio::io::copy_bidirectional(&mut one, &mut other)
+        let mut client = TokioIo::new(of_client.await.ok()?);
+        let mut task = TokioIo::new(of_task.await.ok()?);
+        tokio::io::copy_bidirectional(&mut client, &mut task)
             .await
             .ok()
     };
 
     tokio::select! {
-        _ = client.account.run(Box::pin(copy)) => {}
+        _ = copy => {}
         () = exchange.backend.wait_for(|it| it >= TargetState::Draining) => {}
     }
 }

@@ -143,6 +143,16 @@ pub(crate) fn prepare_for_client(headers: &mut HeaderMap, route: &Route, facts: 
     }
 }
 
+/// Copies the values out of the buffer that hyper has read them into. HTTP/2 remembers recent
+/// values, and each would keep its whole buffer alive for as long as the client stays connected.
+pub(crate) fn detach_values(headers: &mut HeaderMap) {
+    for value in headers.values_mut() {
+        if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            *value = copy;
+        }
+    }
+}
+
 pub(crate) fn remove_if(headers: &mut HeaderMap, condition: fn(&HeaderName) -> bool) {
     let names: Vec<HeaderName> = headers.keys().filter(|it| condition(it)).cloned().collect();
     for name in names {

@@ -4,6 +4,7 @@
 mod listeners;
 
 use crate::control::{self, Identity, Instruction, Link, Started};
+use crate::limits::Limits;
 use crate::server::Server;
 use common::network::proxies;
 use listeners::Listeners;
@@ -23,8 +24,6 @@ use tokio::time::timeout;
 
 /// An internal subcommand, with the run directory and the two ports as its arguments.
 const SUBCOMMAND: &str = "serve-domains";
-/// The budget keeps the proxy far below this. After a leak, it ends and is started again.
-const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// A proxy that has stopped serves its remaining connections for so long.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3_600);
 /// An agent that reads no reports loses its link, so that it cannot block the next caller.
@@ -41,6 +40,7 @@ enum StartError {
 /// What needs root.
 struct Sockets {
     identity: Identity,
+    limits: Limits,
     listeners: Listeners,
     control: StdUnixListener,
 }
@@ -101,6 +101,7 @@ fn report(started: Started) {
 
 fn open(run_dir: &Path, ports: [u16; 2]) -> Result<Sockets, StartError> {
     let identity = Identity::of_this_program(ports)?;
+    let limits = Limits::for_machine(runtime::memory::total_bytes()?);
     let path = control::socket_path(run_dir);
 
     // A caller can redirect all sites, so the socket gets its name only after its mode.
@@ -114,21 +115,22 @@ fn open(run_dir: &Path, ports: [u16; 2]) -> Result<Sockets, StartError> {
         Listeners::open(&path, ports).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     fs::rename(temporary, path)?;
 
-    give_up_privileges()?;
+    give_up_privileges(limits)?;
     Ok(Sockets {
         identity,
+        limits,
         listeners,
         control,
     })
 }
 
-fn give_up_privileges() -> io::Result<()> {
+fn give_up_privileges(limits: Limits) -> io::Result<()> {
     let limit = |it| Rlimit {
         current: it,
         maximum: it,
     };
     setrlimit(Resource::Nofile, limit(getrlimit(Resource::Nofile).maximum))?;
-    setrlimit(Resource::Data, limit(Some(MEMORY_BYTES_MAX)))?;
+    setrlimit(Resource::Data, limit(Some(limits.process_bytes)))?;
     std::env::set_current_dir("/")?;
 
     if Uid::effective().is_root() {
@@ -147,7 +149,7 @@ fn run(sockets: Sockets) -> io::Result<()> {
         .build()?;
 
     runtime.block_on(async {
-        let server = Server::new(&Scope::root("proxy"));
+        let server = Server::new(&Scope::root("proxy"), sockets.limits);
         follow_instructions(sockets, &server).await?;
 
         drop(timeout(DRAIN_LIMIT, server.drain()).await);
@@ -161,6 +163,7 @@ async fn follow_instructions(sockets: Sockets, server: &Server) -> io::Result<()
         identity,
         listeners,
         control,
+        ..
     } = sockets;
     let control = UnixListener::from_std(control)?;
     let mut current = None;

@@ -1,16 +1,17 @@
 //! Answers one request: by itself, or with the answer of a task.
 
 use crate::body::Body;
+use crate::client::{Client, OpenRequest};
 use crate::forward::Forwarding;
 use crate::pages::{self, ErrorPage};
-use crate::server::{Client, OpenRequest};
 use crate::upload::Upload;
 use crate::{auth, headers};
 use agent_core::proxy::{Decision, RequestFacts};
 use common::domains::TLS_CHALLENGE_HEADER;
 use common::domains::traffic::LoggedRequest;
 use common::{ServiceId, WallTime};
-use http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
+use hyper::body::Incoming;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -25,13 +26,14 @@ struct Record {
 }
 
 pub(crate) async fn answer(
-    open: Arc<OpenRequest>,
-    request: Request<Option<Upload>>,
+    open: OpenRequest,
+    request: Request<Incoming>,
 ) -> Result<Response<Body>, !> {
     let client = &open.client;
     let is_http_1 = request.version() < Version::HTTP_2;
+    let is_head = request.method() == Method::HEAD;
     let mut record = Record::new(client, &request);
-    let answered = route(&open, request, &mut record).await;
+    let answered = route(client, request, &mut record).await;
 
     // After a malformed request, it is not certain where the next one begins.
     let is_malformed = matches!(answered, Err(ErrorPage::Malformed | ErrorPage::Unsupported));
@@ -43,18 +45,25 @@ pub(crate) async fn answer(
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(header::CONNECTION, close);
     }
+    if !is_http_1 {
+        headers::detach_values(response.headers_mut());
+    }
+    // With HTTP/2, hyper would send the text of the proxy's own pages.
+    if is_head && response.body().task.is_none() {
+        *response.body_mut() = Body::of_text(String::new());
+    }
 
     response.body_mut().request = Some(open);
     Ok(response)
 }
 
 async fn route(
-    open: &OpenRequest,
-    request: Request<Option<Upload>>,
+    client: &Arc<Client>,
+    request: Request<Incoming>,
     record: &mut Record,
 ) -> Result<Response<Body>, ErrorPage> {
-    let client = &open.client;
     let (head, body) = request.into_parts();
+    let body = Upload::new(body, client);
     let host = headers::check(&head)?;
     let uri = head.uri.clone();
     let mut routing = client.shared.routing();
@@ -80,6 +89,13 @@ async fn route(
         return Err(ErrorPage::Malformed);
     }
 
+    // Another proxy's connection counts against the visitor that it is serving.
+    if is_trusted || facts.is_relayed {
+        let mut origin = client.shared.origin(facts.client, facts.own);
+        origin.is_local &= !facts.is_relayed;
+        client.slot.set_origin(origin);
+    }
+
     let mut forwarding = Forwarding::new(client, head, body, &host, facts);
     let mut passed_auth = None;
 
@@ -99,10 +115,6 @@ async fn route(
                 return Ok(challenge_response(key_authorization, has_tls_challenge));
             }
         };
-
-        if record.service.is_none() {
-            open.record_route(facts, route);
-        }
 
         // A route without a login may lead to the same program as one with a login.
         if passed_auth.is_none() || passed_auth != route.route.auth {
@@ -142,7 +154,7 @@ fn challenge_response(key_authorization: String, has_tls_challenge: bool) -> Res
 }
 
 impl Record {
-    fn new(client: &Client, request: &Request<Option<Upload>>) -> Record {
+    fn new(client: &Client, request: &Request<Incoming>) -> Record {
         let logged = LoggedRequest {
             answered_at: WallTime::default(),
             client: client.peer,

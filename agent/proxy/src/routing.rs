@@ -41,10 +41,10 @@ impl Routing {
         cluster_clients.set_host_routes(&host_routes);
 
         let mut backends = BTreeMap::new();
-        let mut silence_max = IDLE_TIMEOUT_DEFAULT;
+        let mut silence_max = None;
 
         for route in table.sites.values().flat_map(|it| &it.routes) {
-            silence_max = silence_max.max(route.route.idle_timeout);
+            silence_max = silence_max.max(Some(route.route.idle_timeout));
 
             for target in &route.targets {
                 let key = BackendKey::new(&route.route, target);
@@ -75,7 +75,7 @@ impl Routing {
             table,
             certificates,
             challenges,
-            client_silence_max: silence_max + CLIENT_SILENCE_MARGIN,
+            client_silence_max: silence_max.unwrap_or(IDLE_TIMEOUT_DEFAULT) + CLIENT_SILENCE_MARGIN,
             backends,
             host_routes,
         }

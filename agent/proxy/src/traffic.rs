@@ -9,8 +9,8 @@ use tokio::time::Instant;
 const REQUESTS_PER_REPORT_MAX: usize = 100;
 
 /// Counts and logs the requests until the next report to the agent. Receivers are notified only
-/// when the time of the next report changes.
-#[derive(Debug, Default)]
+/// when the time of the next report changes. Clones share the report.
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Recorder(watch::Sender<Pending>);
 
 #[derive(Debug, Default)]
@@ -36,8 +36,8 @@ impl Recorder {
         });
     }
 
-    pub(crate) fn record_full(&self) {
-        self.edit(|report| report.was_full = true);
+    pub(crate) fn record_dropped_connection(&self) {
+        self.edit(|report| report.dropped_connections += 1);
     }
 
     /// The call can be cancelled without losing a report.

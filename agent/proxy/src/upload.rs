@@ -1,11 +1,9 @@
 //! The body of a request, on its way from a client to a task.
 
 use crate::body::Error;
-use crate::http2::QueuedBody;
-use crate::server::OpenRequest;
+use crate::client::Client;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use http_body_util::Either;
 use hyper::body::Incoming;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -13,23 +11,25 @@ use std::task::{Context, Poll, ready};
 
 #[derive(Debug)]
 pub(crate) struct Upload {
-    content: Either<Incoming, QueuedBody>,
+    content: Incoming,
     /// A task that does not read must not keep the connection of the client open.
-    request: Weak<OpenRequest>,
+    client: Weak<Client>,
 }
+
+/// The client has sent a malformed body, or has broken it off. That is no fault of the task.
+#[derive(Debug, thiserror::Error)]
+#[error("the client's request body is incomplete")]
+pub(crate) struct BadUpload(#[source] hyper::Error);
 
 impl Upload {
     /// Returns `None` if the request has no body.
-    pub(crate) fn new(
-        content: Either<Incoming, QueuedBody>,
-        request: &Arc<OpenRequest>,
-    ) -> Option<Upload> {
+    pub(crate) fn new(content: Incoming, client: &Arc<Client>) -> Option<Upload> {
         if content.is_end_stream() {
             return None;
         }
 
-        let request = Arc::downgrade(request);
-        Some(Upload { content, request })
+        let client = Arc::downgrade(client);
+        Some(Upload { content, client })
     }
 }
 
@@ -43,12 +43,10 @@ impl Body for Upload {
     ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let next = ready!(Pin::new(&mut self.content).poll_frame(context));
 
-        if let Some(Ok(frame)) = &next
-            && let Some(request) = self.request.upgrade()
-        {
-            request.record_uploaded(frame);
+        if let Some(client) = self.client.upgrade() {
+            client.record_progress();
         }
-        Poll::Ready(next)
+        Poll::Ready(next.map(|it| it.map_err(|error| BadUpload(error).into())))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -47,15 +47,6 @@ pub(crate) fn description() -> NodeDescription {
     }
 }
 
-/// Returns the memory that programs can still use without swapping.
-pub(crate) fn available_memory_bytes() -> Option<u64> {
-    memory_bytes("MemAvailable:")
-}
-
-pub(crate) fn total_memory_bytes() -> Option<u64> {
-    memory_bytes("MemTotal:")
-}
-
 /// Returns the time that all CPUs have worked since the boot, and the total time, in ticks.
 pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
     let text = std::fs::read_to_string("/proc/stat").ok()?;
@@ -66,13 +57,6 @@ pub(crate) fn cpu_ticks() -> Option<(u64, u64)> {
     let [_user, _nice, _system, idle, io_wait, ..] = ticks;
     let total: u64 = ticks.iter().sum();
     Some((total - idle - io_wait, total))
-}
-
-fn memory_bytes(name: &str) -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text.lines().find_map(|it| it.strip_prefix(name))?;
-    let kibibytes: u64 = line.trim_end_matches("kB").trim().parse().ok()?;
-    Some(kibibytes << 10)
 }
 
 pub(crate) fn hostname() -> String {

@@ -4,7 +4,7 @@ use super::Images;
 use super::registry::unseal;
 use super::space::NoSpace;
 use crate::engine::docker::{BuildJob, BuilderError};
-use crate::engine::{OperationResult, PullProgress, host};
+use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
 use bytes::Bytes;
 use common::container::ImageShare;
@@ -187,7 +187,7 @@ fn login(base: &v1::BaseImage) -> Option<(Registry, RegistryCredentials)> {
 
 /// Resolves when the node has too little memory left for a build.
 async fn out_of_memory() {
-    while host::available_memory_bytes().is_none_or(|it| it >= MEMORY_BYTES_MIN) {
+    while !runtime::memory::available_bytes().is_ok_and(|it| it < MEMORY_BYTES_MIN) {
         tokio::time::sleep(MEMORY_CHECK_EVERY).await;
     }
 }

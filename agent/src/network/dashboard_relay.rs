@@ -1,7 +1,7 @@
 //! On a worker, passes connections to the dashboard at a floating address on to the managers.
 
 use common::NodeId;
-use common::network::ledger::Owner;
+use common::network::connections::Origin;
 use common::network::map::NetworkMap;
 use runtime::net::http::{Stream, accept_on, listen_in_advance};
 use runtime::net::reconfigure::serve_latest;
@@ -50,15 +50,17 @@ impl Addresses {
             let relay = relay.clone();
             let managers = self.managers.clone();
 
-            accept_on(scope, listen_in_advance(*address)?, move |stream, owner| {
-                pass_on(relay.clone(), stream, owner, managers.clone())
-            });
+            accept_on(
+                scope,
+                listen_in_advance(*address)?,
+                move |stream, origin| pass_on(relay.clone(), stream, origin, managers.clone()),
+            );
         }
         Ok(())
     }
 }
 
 /// The browser reports a failure, and tries again.
-async fn pass_on(relay: Relay, stream: Box<dyn Stream>, owner: Owner, managers: Vec<SocketAddr>) {
-    drop(relay.pass_on(stream, owner, &managers).await);
+async fn pass_on(relay: Relay, stream: Box<dyn Stream>, origin: Origin, managers: Vec<SocketAddr>) {
+    drop(relay.pass_on(stream, origin, &managers).await);
 }

@@ -329,7 +329,7 @@ impl Supervisor {
             *pings = Pings::new(&self.floating_addresses.borrow());
             self.set_health(ProxyHealth::Fine);
 
-            if report.was_full {
+            if report.dropped_connections > 0 {
                 self.usage.set_proxy_full();
             }
             self.networks

@@ -1,6 +1,5 @@
 //! The load and the sensors of the whole machine.
 
-use crate::engine::host;
 use std::path::{Path, PathBuf};
 
 pub(crate) const DEVICE_CLASSES: &str = "/sys/class";
@@ -27,8 +26,8 @@ pub(super) fn cpu_percent(before: Option<(u64, u64)>, after: Option<(u64, u64)>)
 }
 
 pub(super) fn memory() -> Memory {
-    let total_bytes = host::total_memory_bytes().unwrap_or(0);
-    let available_bytes = host::available_memory_bytes().unwrap_or(0);
+    let total_bytes = runtime::memory::total_bytes().unwrap_or(0);
+    let available_bytes = runtime::memory::available_bytes().unwrap_or(0);
     Memory {
         used_bytes: total_bytes.saturating_sub(available_bytes),
         total_bytes,

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Debug, Default)]
 pub(super) struct RecordedTraffic {
     totals: BTreeMap<Name, Traffic>,
+    dropped_connections: u64,
     /// The oldest comes first.
     requests: VecDeque<LoggedRequest>,
 }
@@ -50,6 +51,7 @@ impl RecordedTraffic {
             totals.insert(service.name.clone(), total);
         }
         self.totals = totals;
+        self.dropped_connections += report.dropped_connections;
 
         for request in report.requests.drain(..) {
             if self.requests.len() == LOGGED_REQUESTS_MAX {
@@ -73,6 +75,11 @@ impl RecordedTraffic {
             "skep_proxy_errors_total",
             "Those with a status of 500 or more.",
             samples(|it| it.answers.errors),
+        );
+        metrics.add_one(
+            "skep_proxy_dropped_connections_total",
+            "Connections that the proxy refused or cut off because it was at a limit.",
+            self.dropped_connections as f64,
         );
 
         let mut histograms = Vec::new();

@@ -10,6 +10,7 @@ pub mod files;
 pub mod huge_pages;
 pub mod identity;
 pub mod manager_files;
+pub mod memory;
 pub mod net;
 pub mod oom_killer;
 pub mod sealing;

@@ -1,13 +1,12 @@
 //! gRPC connections: mutual TLS between nodes, and a Unix socket for the command line.
 
-pub mod budget;
+pub mod connections;
 pub mod discovery;
 mod error;
 // Only nodes serve HTTP. The rest is also part of the client for macOS.
 #[cfg(target_os = "linux")]
 pub mod http;
 mod listen;
-pub mod observed;
 pub mod quota;
 pub mod reconfigure;
 #[cfg(target_os = "linux")]

@@ -81,7 +81,7 @@ pub struct NodeLoad {
     pub certificate_seconds_left: i64,
     /// How often the proxy has crashed or failed to start within [`PROXY_FAILURES_PERIOD`].
     pub proxy_failures: u32,
-    /// Whether the proxy has just closed a connection, because its clients needed too much memory.
+    /// Whether the proxy has recently refused or cut off a connection because it was at a limit.
     pub was_proxy_full: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Opens the connection to a backend, below HTTP.
 
 use super::BackendKey;
-use crate::memory::TLS_OUTPUT_BYTES_MAX;
+use crate::limits::TLS_BUFFER_BYTES;
 use crate::tls;
 use nix::sys::socket::{setsockopt, sockopt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -67,7 +67,7 @@ pub(super) async fn start_tls<S: AsyncRead + AsyncWrite + Unpin>(
 
     let mut encrypted = CONNECTOR.connect(name, stream).await?;
     let (_, connection) = encrypted.get_mut();
-    connection.set_buffer_limit(Some(TLS_OUTPUT_BYTES_MAX));
+    connection.set_buffer_limit(Some(TLS_BUFFER_BYTES));
     Ok(Encrypted(Box::new(encrypted)))
 }
 

@@ -5,6 +5,7 @@
 
 use crate::http2::add_certificate;
 use crate::world::{NAME, World};
+use proxy::limits::Limits;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::process::Stdio;
@@ -12,8 +13,9 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
-/// Of 64 MiB, this leaves the rest to the program's file, which is larger in a test.
-const ANONYMOUS_KIB_MAX: u64 = 52 << 10;
+const MACHINE_BYTES: u64 = 512 << 20;
+/// The documentation promises a quarter of the machine's memory.
+const ANONYMOUS_KIB_MAX: u64 = MACHINE_BYTES / 4 / 1_024;
 const ATTACKS_DEFAULT: &str =
     "split_headers,busy_uploads,refused_trailers,trailers,fields,closed_window,mixture";
 
@@ -33,7 +35,7 @@ fn status_kib(field: &str) -> u64 {
 }
 
 async fn start_proxy(task_port: u16) -> World {
-    let mut world = World::start().await;
+    let mut world = World::with_limits(Limits::for_machine(MACHINE_BYTES)).await;
     add_certificate(&mut world);
     world.edit_site(|site| {
         for target in &mut site.routes[0].targets {
@@ -65,7 +67,6 @@ async fn attacks_neither_exhaust_the_memory_nor_keep_a_visitor_out() {
     let task_port = output.next_line().await.unwrap().unwrap().parse().unwrap();
 
     for attack in attacks.split(',') {
-        // A proxy that is still under the pressure of the previous attack would admit less.
         let world = start_proxy(task_port).await;
         let port = world.https.port();
 

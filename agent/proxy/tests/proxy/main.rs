@@ -5,6 +5,7 @@ mod auth;
 mod failures;
 mod hostile;
 mod http2;
+mod limits;
 mod real_servers;
 mod requests;
 mod rules;

@@ -2,13 +2,13 @@
 
 use crate::http2::connect_with_tls;
 use crate::task::spawn;
-use crate::world::{NAME, World, assert_has, soon};
+use crate::world::{NAME, World, soon};
 use agent_core::proxy::TargetState::Draining;
 use bytes::Bytes;
 use common::domains::RouteProtocol;
 use h2::client::{Builder, ResponseFuture, SendRequest};
-use h2::{Ping, Reason, RecvStream, SendStream};
-use http::{HeaderMap, Request, Response};
+use h2::{Ping, Reason, SendStream};
+use http::{HeaderMap, Request};
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -66,38 +66,24 @@ async fn upload(stream: &mut SendStream<Bytes>, mut count: usize) {
     }
 }
 
-/// Makes the proxy evict connections. The budget is in use until the answers are dropped.
-async fn exceed_budget(world: &mut World) -> Vec<Response<RecvStream>> {
-    let mut stalled = Vec::new();
-    for _ in 0..35 {
-        let sender = connect(world, CLOSED).await;
-        for _ in 0..40 {
-            let (response, mut stream) = post(&sender, NAME).await;
-            stream.send_data("x".into(), true).expect("it is open");
-            stalled.push(soon(response).await.expect("the task answers"));
-        }
-    }
-
-    assert!(soon(world.server.next_report()).await.was_full);
-    stalled
-}
-
-/// A trusted proxy is not local, although it connects from loopback.
-fn trust_loopback(world: &mut World) {
-    let loopback = "127.0.0.0/8".parse().expect("it is a subnet");
-    world.edit_config(|it| it.settings.trusted_proxies.push(loopback));
-}
-
 #[tokio::test]
 async fn pings_do_not_keep_a_stalled_answer() {
     let mut world = World::start().await;
     world.edit_site(|it| it.routes[0].route.idle_timeout = Duration::from_secs(2));
     let sender = connect(&mut world, CLOSED).await;
 
+    let mut responses = Vec::new();
     for name in [NAME, "refused.example"] {
         let (response, mut stream) = post(&sender, name).await;
         stream.send_data(Bytes::new(), true).unwrap();
-        assert!(read(response).await.unwrap_err().is_reset(), "{name}");
+        responses.push(response);
+    }
+
+    for response in responses {
+        assert!(read(response).await.is_err());
+    }
+    for task in &world.tasks {
+        task.wait_for(|it| it.open_connections == 0).await;
     }
 }
 
@@ -163,36 +149,4 @@ async fn an_upload_that_is_broken_off_frees_its_task() {
 
     stream.send_reset(Reason::CANCEL);
     world.tasks[0].wait_for(|it| it.open_connections == 0).await;
-}
-
-#[tokio::test]
-async fn stalled_answers_make_room_and_a_websocket_of_another_client_stays() {
-    let mut world = World::start().await;
-    trust_loopback(&mut world);
-    let visitor = "X-Forwarded-For: 192.0.2.1\nX-Forwarded-Proto: https\n";
-    let upgrade = "GET /socket HTTP/1.1\nHost: a.example\nConnection: upgrade\nUpgrade: websocket";
-    let mut socket = world.send(&format!("{upgrade}\n{visitor}\n")).await;
-    socket.read_until("\r\n\r\n").await;
-
-    let _stalled = exceed_budget(&mut world).await;
-    assert_has(&world.request("GET /", visitor).await, "200 OK");
-    socket.write("ping").await;
-    socket.read_until("ping").await;
-}
-
-#[tokio::test]
-async fn under_pressure_event_streams_do_not_keep_their_turns() {
-    let mut world = World::start().await;
-    trust_loopback(&mut world);
-    let _stalled = exceed_budget(&mut world).await;
-    let sender = connect(&mut world, OPEN).await;
-
-    let mut endless = Vec::new();
-    for _ in 0..3 {
-        let request = Request::get(format!("https://{NAME}/events")).body(());
-        let mut sender = sender.clone().ready().await.unwrap();
-        let (response, _) = sender.send_request(request.unwrap(), true).unwrap();
-        endless.push(soon(response).await.unwrap());
-    }
-    assert!(endless.iter().all(|it| it.status() == 200));
 }

@@ -6,6 +6,7 @@ use common::domains::{
     AllowedClients, Auth, ForwardAuth, ProxyConfig, Route, RouteProtocol, TlsMode,
 };
 use common::{ServiceId, TaskId};
+use proxy::limits::Limits;
 use proxy::server::Server;
 use runtime::supervisor::Scope;
 use std::net::{SocketAddr, TcpListener};
@@ -41,6 +42,14 @@ impl World {
     }
 
     pub(crate) async fn with_protocol(protocol: RouteProtocol) -> World {
+        World::new(protocol, Limits::for_machine(4 << 30)).await
+    }
+
+    pub(crate) async fn with_limits(limits: Limits) -> World {
+        World::new(RouteProtocol::Http, limits).await
+    }
+
+    async fn new(protocol: RouteProtocol, limits: Limits) -> World {
         let scope = Scope::root("test");
         let mut tasks = Vec::new();
         let mut targets = Vec::new();
@@ -82,7 +91,7 @@ impl World {
             .map(|it| it.local_addr().expect("it is bound"));
         let [of_http, of_https] = listeners;
 
-        let server = Server::new(&scope);
+        let server = Server::new(&scope, limits);
         server.set_table(Arc::new(table.clone()));
         server
             .accept(of_http, of_https)
@@ -117,6 +126,12 @@ impl World {
         let site = self.table.sites[NAME].clone();
         self.table.sites.insert(name.parse().expect("a name"), site);
         self.edit_site(|_| {});
+    }
+
+    /// Lets a test name its client in `X-Forwarded-For`. A trusted proxy is not local itself.
+    pub(crate) fn trust_loopback(&mut self) {
+        let loopback = "127.0.0.0/8".parse().expect("it is a subnet");
+        self.edit_config(|it| it.settings.trusted_proxies.push(loopback));
     }
 
     pub(crate) fn edit_config(&mut self, edit: impl FnOnce(&mut ProxyConfig)) {

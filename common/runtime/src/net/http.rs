@@ -1,10 +1,9 @@
 //! A small HTTP server, for metrics and the dashboard.
 
-use super::budget::Budget;
-use super::observed::Observed;
-use super::quota::{Permit, Quota, client_network};
+use super::connections::Connections;
+use super::quota::{Permit, Quota};
 use crate::supervisor::{OnFailure, Scope};
-use common::network::ledger::{Destination, Owner};
+use common::network::connections::Origin;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -20,9 +19,7 @@ use tokio_rustls::TlsAcceptor;
 pub use tonic::body::Body;
 
 const BACKLOG: u32 = 128;
-/// No address has a limit of its own, because a node that relays has the visitors of many.
-const BUDGET_BYTES: usize = 128 * CONNECTION_BYTES;
-const CONNECTION_BYTES: usize = 2 * BUFFER_BYTES_MAX;
+const CONNECTIONS_MAX: usize = 128;
 /// Connections and requests are throttled for each IP address, because the server shares a thread
 /// with Raft and heartbeats.
 const CONNECTION_COST: Duration = Duration::from_millis(25);
@@ -56,8 +53,8 @@ pub fn serve(
 pub fn serve_on(scope: &Scope, listener: TcpListener, tls: Option<TlsAcceptor>, handler: Handler) {
     let rates = Quota::new(usize::MAX);
 
-    accept_on(scope, listener, move |stream, owner| {
-        let permit = rates.acquire(client_network(owner.client));
+    accept_on(scope, listener, move |stream, origin| {
+        let permit = rates.acquire(origin.network);
         let permit = permit.expect("the number of permits has no limit");
         connect(stream, tls.clone(), Arc::new(permit), Arc::clone(&handler))
     });
@@ -81,7 +78,7 @@ pub fn listen_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
 pub fn accept_on<F: Future<Output = ()> + Send + 'static>(
     scope: &Scope,
     listener: TcpListener,
-    handle: impl Fn(Box<dyn Stream>, Owner) -> F + Send + 'static,
+    handle: impl Fn(Box<dyn Stream>, Origin) -> F + Send + 'static,
 ) {
     let accepting = accept(scope.clone(), listener, handle);
     scope.spawn_until_cancelled("http listener", OnFailure::Log, accepting);
@@ -106,9 +103,9 @@ pub fn response(status: StatusCode, content_type: &'static str, text: String) ->
 async fn accept<F: Future<Output = ()> + Send + 'static>(
     scope: Scope,
     listener: TcpListener,
-    handle: impl Fn(Box<dyn Stream>, Owner) -> F,
+    handle: impl Fn(Box<dyn Stream>, Origin) -> F,
 ) {
-    let budget = Budget::new(BUDGET_BYTES);
+    let connections = Connections::new(CONNECTIONS_MAX);
 
     loop {
         let Ok((stream, client)) = listener.accept().await else {
@@ -121,17 +118,17 @@ async fn accept<F: Future<Output = ()> + Send + 'static>(
         drop(socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT)));
 
         let client = client.ip().to_canonical();
-        let owner = Owner {
-            client,
-            is_local: is_private(client),
-            site: Destination::Server,
-        };
-        let account = budget.open(owner);
-        let stream = Observed::new(stream, account.open_stream(CONNECTION_BYTES));
+        let origin = Origin::new(client, is_private(client));
+        let (slot, _) = connections.open(origin);
 
-        let connection = Box::pin(handle(Box::new(stream), owner));
+        // Requests aren't counted here, so the oldest connection is the first to go.
+        let connection = handle(Box::new(stream), origin);
         scope.spawn_until_cancelled("http connection", OnFailure::Log, async move {
-            account.run(connection).await;
+            tokio::select! {
+                biased;
+                () = slot.evicted() => {}
+                () = Box::pin(connection) => {}
+            }
         });
     }
 }
@@ -193,6 +190,7 @@ async fn answer(stream: Box<dyn Stream>, handler: Handler) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::network::connections::IDLE_AFTER;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
@@ -205,12 +203,18 @@ mod tests {
             drop(stream.read_u8().await);
         });
 
-        let mut open = Vec::new();
-        for _ in 0..2 * BUDGET_BYTES / CONNECTION_BYTES {
+        let connect = async || {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.read_u8().await.unwrap();
-            open.push(stream);
+            stream
+        };
+
+        let mut open = Vec::new();
+        for _ in 0..CONNECTIONS_MAX / 2 {
+            open.push(connect().await);
         }
+        tokio::time::sleep(IDLE_AFTER).await;
+        open.push(connect().await);
 
         let end = tokio::time::timeout(REQUEST_LIMIT, open[0].read_u8()).await;
         assert!(end.unwrap().is_err());

@@ -1,16 +1,14 @@
 //! Limits for each client, so that one of them cannot use up a node's memory or processor.
 
-use common::network::ledger::network_of;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
+pub use common::network::connections::client_network;
+
 /// The size of each token bucket: a client that was idle can use so much at once.
 const BURST: Duration = Duration::from_secs(20);
-/// Providers give one customer a network of up to this size.
-const IPV6_CLIENT_PREFIX_BITS: u32 = 48;
 
 /// Limits how many permits a client has at once, and the rate of its work. Clones share the limits.
 #[derive(Debug, Clone)]
@@ -88,11 +86,6 @@ impl Permit {
             tokio::time::sleep(wait).await;
         }
     }
-}
-
-/// Returns the key of a client in a quota. With IPv6, one client has a whole network.
-pub fn client_network(client: IpAddr) -> IpAddr {
-    network_of(client, IPV6_CLIENT_PREFIX_BITS)
 }
 
 /// Each change is complete, so the data is valid even after a panic.

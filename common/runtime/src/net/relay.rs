@@ -1,7 +1,7 @@
 //! Passes a connection on to the first of several servers that answers, without reading it.
 
-use super::quota::{Permit, Quota, client_network};
-use common::network::ledger::Owner;
+use super::quota::{Permit, Quota};
+use common::network::connections::Origin;
 use futures_util::future::select_ok;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
@@ -46,11 +46,11 @@ impl Relay {
     pub async fn pass_on(
         &self,
         stream: impl AsyncRead + AsyncWrite,
-        owner: Owner,
+        origin: Origin,
         servers: &[SocketAddr],
     ) -> io::Result<()> {
-        let _own_permit = admit(&self.of_client, client_network(owner.client)).await?;
-        let _shared_permit = if owner.is_local {
+        let _own_permit = admit(&self.of_client, origin.network).await?;
+        let _shared_permit = if origin.is_local {
             None
         } else {
             Some(admit(&self.of_strangers, ()).await?)
@@ -105,24 +105,15 @@ async fn connect(servers: &[SocketAddr]) -> io::Result<TcpStream> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::network::ledger::Destination;
     use futures_util::FutureExt as _;
     use tokio::net::TcpListener;
 
-    fn neighbor(number: usize) -> Owner {
-        Owner {
-            client: [10, 0, 0, number as u8].into(),
-            is_local: true,
-            site: Destination::Dashboard,
-        }
+    fn neighbor(number: usize) -> Origin {
+        Origin::new([10, 0, 0, number as u8].into(), true)
     }
 
-    fn stranger(number: usize) -> Owner {
-        Owner {
-            client: [198, 51, 100, number as u8].into(),
-            is_local: false,
-            site: Destination::Dashboard,
-        }
+    fn stranger(number: usize) -> Origin {
+        Origin::new([198, 51, 100, number as u8].into(), false)
     }
 
     #[tokio::test]
@@ -132,9 +123,9 @@ mod tests {
         let relay = Relay::default();
 
         let mut open = Vec::new();
-        let mut is_accepted = |owner: Owner| {
+        let mut is_accepted = |origin: Origin| {
             let (stream, other_end) = tokio::io::duplex(1);
-            let mut relayed = Box::pin(relay.pass_on(stream, owner, &servers));
+            let mut relayed = Box::pin(relay.pass_on(stream, origin, &servers));
             let is_open = relayed.as_mut().now_or_never().is_none();
             open.push((relayed, other_end));
             is_open
@@ -153,8 +144,8 @@ mod tests {
     async fn short_connections_of_strangers_delay_only_strangers() {
         let relay = Relay::default();
         // Without a server, a connection ends as soon as it is admitted.
-        let is_delayed = |owner: Owner| {
-            let relayed = relay.pass_on(tokio::io::empty(), owner, &[]);
+        let is_delayed = |origin: Origin| {
+            let relayed = relay.pass_on(tokio::io::empty(), origin, &[]);
             relayed.now_or_never().is_none()
         };
 

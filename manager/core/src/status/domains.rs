@@ -190,7 +190,7 @@ pub(super) fn problem_of_proxy(view: ClusterView<'_>, node: &Node) -> Option<Pro
     } else if network.is_some_and(|it| it.is_proxy_down) {
         ("does not answer".to_owned(), read_journal)
     } else if load?.was_proxy_full {
-        let what = "closes connections for lack of memory".to_owned();
+        let what = "is at its connection or memory limit, and is turning visitors away".to_owned();
         (what, "skep domain logs".to_owned())
     } else {
         return None;
