@@ -22,6 +22,8 @@ const LOGGED_BYTES_MAX: usize = 160;
 struct Record {
     logged: LoggedRequest,
     service: Option<ServiceId>,
+    /// Whether the client is outside of the local network and the cluster.
+    is_from_stranger: bool,
     started_at: Instant,
 }
 
@@ -37,8 +39,9 @@ pub(crate) async fn answer(
 
     // After a malformed request, it is not certain where the next one begins.
     let is_malformed = matches!(answered, Err(ErrorPage::Malformed | ErrorPage::Unsupported));
+    let page = answered.as_ref().err().copied();
     let mut response = answered.unwrap_or_else(ErrorPage::response);
-    record.finish(client, &response);
+    record.finish(client, &response, page);
 
     let is_last = is_malformed || client.must_reconnect();
     if is_http_1 && is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -85,6 +88,7 @@ async fn route(
     };
     record.logged.client = facts.client;
     record.logged.host = shortened(facts.host);
+    record.is_from_stranger = routing.table.is_from_stranger(facts);
     if !facts.path.starts_with('/') {
         return Err(ErrorPage::Malformed);
     }
@@ -169,11 +173,16 @@ impl Record {
         Record {
             logged,
             service: None,
+            is_from_stranger: true,
             started_at: Instant::now(),
         }
     }
 
-    fn finish(self, client: &Client, response: &Response<Body>) {
+    fn finish(self, client: &Client, response: &Response<Body>, page: Option<ErrorPage>) {
+        let has_reached_task = !matches!(page, Some(ErrorPage::NoTask | ErrorPage::NoConnection));
+        let is_provokable_error =
+            response.status().as_u16() >= 500 && self.is_from_stranger && has_reached_task;
+
         let logged = LoggedRequest {
             answered_at: runtime::clock::wall(),
             status: response.status().as_u16(),
@@ -181,7 +190,10 @@ impl Record {
             task: response.body().task,
             ..self.logged
         };
-        client.shared.traffic.record(self.service, logged);
+        client
+            .shared
+            .traffic
+            .record(self.service, logged, is_provokable_error);
     }
 }
 

@@ -22,11 +22,17 @@ struct Pending {
 
 impl Recorder {
     /// `service` is `None` if the request has not been admitted to any.
-    pub(crate) fn record(&self, service: Option<ServiceId>, request: LoggedRequest) {
+    pub(crate) fn record(
+        &self,
+        service: Option<ServiceId>,
+        request: LoggedRequest,
+        is_provokable_error: bool,
+    ) {
         self.edit(|report| {
             if let Some(service) = service {
                 let counted = report.traffic.services.entry(service).or_default();
                 counted.count(request.status, request.latency_micros);
+                counted.answers.provokable_errors += u64::from(is_provokable_error);
             }
 
             if report.requests.len() == REQUESTS_PER_REPORT_MAX {

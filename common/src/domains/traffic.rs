@@ -21,6 +21,9 @@ pub struct Answers {
     pub requests: u64,
     /// The answers with a status of 500 or more.
     pub errors: u64,
+    /// The errors that a stranger may have provoked. Many healthy applications answer a crafted
+    /// request with 500, so these are no evidence of an outage.
+    pub provokable_errors: u64,
 }
 
 /// The answers of a service. A latency ends with the head of its answer.
@@ -58,6 +61,9 @@ impl AddAssign for Answers {
     fn add_assign(&mut self, other: Answers) {
         self.requests = self.requests.saturating_add(other.requests);
         self.errors = self.errors.saturating_add(other.errors);
+        self.provokable_errors = self
+            .provokable_errors
+            .saturating_add(other.provokable_errors);
     }
 }
 
@@ -66,6 +72,7 @@ impl Traffic {
         self.answers += Answers {
             requests: 1,
             errors: (status >= 500).into(),
+            provokable_errors: 0,
         };
         self.latency_sum_micros = self.latency_sum_micros.saturating_add(latency_micros);
 

@@ -19,6 +19,12 @@ impl ProxyTable {
         is_local(client, own) && !self.cluster_clients.contains(client)
     }
 
+    /// Whether the request comes from outside of the local network and the cluster.
+    pub fn is_from_stranger(&self, request: RequestFacts<'_>) -> bool {
+        let clients = [AllowedClients::Local, AllowedClients::Cluster];
+        self.admit(&clients, request).is_err()
+    }
+
     /// Follows the entries of `X-Forwarded-For` from the last one back, for as long as a trusted
     /// proxy has written them. Returns `None` if such an entry is no address.
     pub fn client<'a>(

@@ -20,7 +20,8 @@ pub(super) struct ReportedTraffic {
     errors: ErrorsInARow,
 }
 
-/// The answers with 5xx since the last report of another answer.
+/// The answers with 5xx since the last report of another answer, except those that a stranger may
+/// have provoked.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ErrorsInARow {
     pub(crate) count: u64,
@@ -97,10 +98,12 @@ impl ReportedState {
 
 impl ReportedTraffic {
     fn count_errors(&mut self, answers: Answers, now: Timestamp) {
+        let errors = answers.errors.saturating_sub(answers.provokable_errors);
+
         if answers.errors < answers.requests {
             self.errors = ErrorsInARow::default();
-        } else if answers.errors > 0 {
-            self.errors.count = self.errors.count.saturating_add(answers.errors);
+        } else if errors > 0 {
+            self.errors.count = self.errors.count.saturating_add(errors);
             self.errors.last_at = now;
         }
     }

@@ -133,8 +133,9 @@ impl World {
                 self.reported.set_node_load(self.node(node).id, load);
             }
             ["answers", service, status] => {
-                self.report_answers(service, status.parse().expect("a status"))
+                self.report_answers(service, status.parse().expect("a status"), 0)
             }
+            ["strangers-provoke-errors", service] => self.report_answers(service, 500, 5),
             [node, "has-quorum"] => self.reported.split_off = [self.node(node).id].into(),
             ["delivery-fails"] => {
                 let receiver = "phone".parse().expect("a name");
@@ -168,12 +169,13 @@ impl World {
         self.reported.networks.entry(node).or_default()
     }
 
-    fn report_answers(&mut self, service: &str, status: u16) {
+    fn report_answers(&mut self, service: &str, status: u16, provokable_errors: u64) {
         let mut report = TrafficReport::default();
         let counted = report.services.entry(self.service(service).id).or_default();
         for _ in 0..5 {
             counted.count(status, 1);
         }
+        counted.answers.provokable_errors = provokable_errors;
 
         let node = self.node("a").id;
         self.reported
