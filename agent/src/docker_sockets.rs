@@ -6,6 +6,7 @@
 //! nothing, and a busy one neither the daemon's time nor that of other sockets.
 
 mod of_tasks;
+pub(crate) mod read_only_check;
 
 pub(crate) use of_tasks::{TaskSockets, erase_all};
 

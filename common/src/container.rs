@@ -3,6 +3,7 @@
 mod health;
 mod kernel;
 mod mount;
+pub mod sockets;
 
 pub use health::*;
 pub use kernel::*;

@@ -7,7 +7,7 @@
 //! Symlinks as such are harmless, because a container resolves them within its own root. Only those
 //! on the way to the source of a mount count.
 
-use common::container::{ContainerSpec, MountSource};
+use common::container::{ContainerSpec, Mount};
 use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
@@ -35,13 +35,8 @@ pub struct ForeignSymlink {
 
 /// Returns the paths on the node that Docker resolves when it starts the container.
 pub fn mount_sources(spec: &ContainerSpec) -> Vec<String> {
-    let sources = spec.mounts.iter().filter_map(|mount| match &mount.source {
-        MountSource::Bind(bind) => Some(&bind.path),
-        // Docker itself keeps a subpath within its volume.
-        MountSource::Volume(volume) => volume.options.get("device"),
-        MountSource::Tmpfs(_) => None,
-    });
-    sources.filter(|it| it.starts_with('/')).cloned().collect()
+    let sources = spec.mounts.iter().filter_map(Mount::host_path);
+    sources.map(str::to_owned).collect()
 }
 
 /// Resolves the source of a mount as the kernel does. Returns the symlink through which it leaves

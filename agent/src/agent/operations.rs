@@ -4,6 +4,7 @@
 
 use crate::agent::paths::Inspections;
 use crate::agent::task_io::TaskIo;
+use crate::docker_sockets::read_only_check::ReadOnlyCheck;
 use crate::engine::docker::Docker;
 use crate::engine::foreign_data::ForeignData;
 use crate::engine::mount_namespace::prefer_host_namespace;
@@ -67,6 +68,7 @@ pub(crate) struct Job {
     pub(crate) guard: Option<LeaseGuard>,
     /// Only the start of a task that writes to data has a check.
     pub(crate) start_check: Option<StartCheck>,
+    pub(crate) read_only_check: Option<ReadOnlyCheck>,
     /// The paths on this node that have the task's data.
     pub(crate) data_paths: Vec<String>,
     /// All paths on this node that the task mounts.
@@ -535,6 +537,9 @@ impl Executor {
     /// Fails unless each mount leads to what the user has meant.
     async fn check_mounts(&self, job: &Job) -> OperationResult {
         self.check_disks(job)?;
+        if let Some(check) = &job.read_only_check {
+            check.run().await?;
+        }
         self.foreign_data.check_mounts(&job.mount_sources).await
     }
 
@@ -624,6 +629,7 @@ mod tests {
                 config_mounts: None,
                 guard: None,
                 start_check: None,
+                read_only_check: None,
                 data_paths: Vec::new(),
                 mount_sources: Vec::new(),
                 placeholder_context: PlaceholderContext {

@@ -125,6 +125,10 @@ impl TaskExecutor {
             start_check = StartCheck::of(expanded, worker.assignments());
         }
 
+        let sockets = self.docker_sockets.as_ref().zip(expanded.as_ref());
+        let read_only_check =
+            sockets.and_then(|(sockets, it)| sockets.read_only_check(&it.spec.container));
+
         let job = Job {
             task,
             restarted,
@@ -133,6 +137,7 @@ impl TaskExecutor {
             operation,
             placeholder_context,
             start_check,
+            read_only_check,
             mount_sources: expanded
                 .as_ref()
                 .map(|it| mount_sources(&it.spec.container))

@@ -3,12 +3,13 @@
 //! A bind mount refers to the socket itself, not to its path, and a socket ends with its daemon. So
 //! the next daemon creates the sockets again, and mounts them into the running containers.
 
+use super::read_only_check::ReadOnlyCheck;
 use super::{RETRY_AFTER, bind, serve};
 use crate::engine::docker::Docker;
 use crate::engine::mount_namespace::replace_mount;
 use agent_core::container::ContainerId;
 use common::TaskId;
-use common::container::{Access, BindMount, DockerApi, MountSource};
+use common::container::{Access, BindMount, ContainerSpec, DockerApi, MountSource};
 use common::network::report::NetworkReport;
 use common::task::assignment::Assignment;
 use docker_socket::{Settings, TaskClient};
@@ -121,6 +122,15 @@ impl TaskSockets {
             .create(&folder)?;
         fs::write(folder.join(RECORD), serde_json::to_vec(&record)?)?;
         self.listen(assignment.task, &record).map(drop)
+    }
+
+    pub(crate) fn read_only_check(&self, container: &ContainerSpec) -> Option<ReadOnlyCheck> {
+        let own_sockets = [
+            self.docker.socket().to_owned(),
+            self.daemon.clone(),
+            self.root.with_file_name(super::NODE_SOCKET),
+        ];
+        ReadOnlyCheck::of(container, &own_sockets)
     }
 
     /// Removes the sockets of all tasks that cannot use them any more.

@@ -3,19 +3,15 @@
 //!
 //! The records outlast `skep leave`, as the data does.
 
-use super::mount_namespace::prefer_host_namespace;
+use super::mount_namespace::on_own_thread;
 use super::path_records::PathRecords;
 use agent_core::container::OperationFailure;
-use agent_core::foreign_data::{Files, ForeignSymlink, find_escape};
+use agent_core::foreign_data::{Files, find_escape};
 use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use std::{fs, io, thread};
-use tokio::sync::oneshot;
+use std::{fs, io};
 
 const FOLDER: &str = "foreign-data";
-/// This is enough for a disk to spin up.
-const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
 pub(crate) struct ForeignData {
@@ -41,7 +37,11 @@ impl ForeignData {
         }
 
         for source in sources {
-            let detail = match self.find_escape_on_thread(source.into()).await {
+            let files = self.clone();
+            let path = PathBuf::from(source);
+            let found = on_own_thread(move || find_escape(&files, &path));
+
+            let detail = match found.await {
                 Ok(None) => continue,
                 Ok(Some(symlink)) => symlink.to_string(),
                 Err(error) => format!("cannot see where {source} leads: {error}"),
@@ -49,19 +49,6 @@ impl ForeignData {
             return Err(OperationFailure::Refused { detail });
         }
         Ok(())
-    }
-
-    /// A path on a network file system can hang for good, so this takes no thread of a pool.
-    async fn find_escape_on_thread(&self, source: PathBuf) -> io::Result<Option<ForeignSymlink>> {
-        let files = self.clone();
-        let (sender, answer) = oneshot::channel();
-        thread::Builder::new().spawn(move || {
-            let found = prefer_host_namespace(|| find_escape(&files, &source));
-            drop(sender.send(found));
-        })?;
-
-        let answered = tokio::time::timeout(RESOLVE_LIMIT, answer).await?;
-        answered.map_err(io::Error::other)?
     }
 
     pub(crate) fn erase(&self) -> io::Result<()> {

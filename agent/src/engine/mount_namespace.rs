@@ -10,7 +10,9 @@ use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags, move_mount, open_tree, unmount};
 use std::fs::File;
 use std::path::Path;
+use std::time::Duration;
 use std::{io, panic, thread};
+use tokio::sync::oneshot;
 
 /// The engine shares its mounts with the first process.
 const HOST_PROCESS: &str = "1";
@@ -27,6 +29,21 @@ pub(crate) fn in_host_namespace<T: Send>(work: impl FnOnce() -> T + Send) -> io:
 /// Like [`in_host_namespace`], but a daemon that may not enter that namespace uses its own.
 pub(crate) fn prefer_host_namespace<T: Send>(work: impl Fn() -> T + Sync) -> T {
     in_host_namespace(&work).unwrap_or_else(|_| work())
+}
+
+/// Reads the host's file system. A path on a network file system can hang for good, so this has a
+/// time limit, and takes no thread of a pool.
+pub(crate) async fn on_own_thread<T: Send + 'static>(
+    read: impl Fn() -> io::Result<T> + Send + Sync + 'static,
+) -> io::Result<T> {
+    /// This is enough for a disk to spin up.
+    const LIMIT: Duration = Duration::from_secs(30);
+
+    let (sender, answer) = oneshot::channel();
+    std::thread::Builder::new().spawn(move || drop(sender.send(prefer_host_namespace(read))))?;
+
+    let answered = tokio::time::timeout(LIMIT, answer).await?;
+    answered.map_err(io::Error::other)?
 }
 
 /// Mounts the file `source` in a running container, in the place of its mount at `target`. It needs

@@ -12,18 +12,15 @@ pub struct Mount {
 }
 
 impl Mount {
-    pub fn is_docker_socket(&self) -> bool {
-        let MountSource::Bind(bind) = &self.source else {
-            return false;
+    /// Returns the path on the node that a bind mount, or a volume with `device`, leads to.
+    pub fn host_path(&self) -> Option<&str> {
+        let path = match &self.source {
+            MountSource::Bind(bind) => &bind.path,
+            // Docker itself keeps a subpath within its volume.
+            MountSource::Volume(volume) => volume.options.get("device")?,
+            MountSource::Tmpfs(_) => return None,
         };
-
-        // Files for Docker on Windows begin the path with two slashes.
-        let parts = bind.path.split('/').filter(|it| !matches!(*it, "" | "."));
-        let parts: Vec<&str> = parts.collect();
-        matches!(
-            parts[..],
-            ["var", "run", "docker.sock"] | ["run", "docker.sock"]
-        )
+        path.starts_with('/').then_some(path)
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a task gets if it mounts the Docker socket.
 
 use serde_json::Value;
-use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, rows, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, form_with, rows, skep, text, wait_error};
 use tests::hosts::{Daemon, Host, Lab, Signal};
 
 /// It is in every place in which users keep passwords.
@@ -11,7 +11,7 @@ const STACK: &str = "
 services:
   reader:
     image: box:1
-    volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']
+    volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro', '/run/skep/docker.sock:/skep.sock:ro']
     deploy: {mode: global}
   writer:
     image: box:1
@@ -147,6 +147,35 @@ fn a_read_only_socket_changes_nothing_and_shows_no_password() {
         let status = lab.host(1).skep(&["status"]).stdout;
         status.contains("has tried to change something")
     });
+
+    check_other_ways_to_the_socket(&lab);
+}
+
+/// However the socket gets into a container, `:ro` is honored, or skep says that it isn't.
+fn check_other_ways_to_the_socket(lab: &Lab) {
+    let manager = lab.host(1);
+
+    let of_skep = socket_of(manager, "app_reader").replace("var/run/docker.sock", "skep.sock");
+    let create = format!("curl -s -d {{}} --unix-socket {of_skep} http://docker/services/create");
+    assert!(manager.shell(&create).ok().contains("remove `:ro`"));
+
+    let create = |name: &str, path: &str| {
+        let mount = format!("type=bind,src={path},dst=/mounted,readonly");
+        let options = format!("--constraint node.role==manager --mount {mount}");
+        skep(
+            lab,
+            &format!("service create -d --name {name} {options} box:1"),
+        )
+    };
+    let of_parent = create("parent", "/var/run/skep");
+    assert!(
+        of_parent.stderr.contains("not really read-only"),
+        "{of_parent:?}"
+    );
+
+    manager.shell("ln -s /run/skep /srv/innocent").ok();
+    create("symlink", "/srv/innocent").ok();
+    wait_error(lab, "symlink", "can't be read-only");
 }
 
 #[test]

@@ -65,6 +65,7 @@ pub fn create_service(
 fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let task = &spec.task;
     let mut warnings = bypasses::of_service(spec);
+    warnings.extend(task.container.socket_warnings());
 
     let ignores_ports = task.container.network != ContainerNetwork::Engine;
     if ignores_ports && !spec.ports.is_empty() {
