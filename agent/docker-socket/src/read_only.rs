@@ -16,11 +16,12 @@ use std::sync::Once;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// These fields are emptied wherever they occur.
-const HIDDEN_FIELDS: [&str; 18] = [
+const HIDDEN_FIELDS: [&str; 20] = [
     // Variables, and the commands into which Compose files interpolate them.
     "Env",
     "Command",
     "Cmd",
+    "Path",
     "Args",
     "Entrypoint",
     "OnBuild",
@@ -28,8 +29,9 @@ const HIDDEN_FIELDS: [&str; 18] = [
     // The command of a health check, and its output.
     "Test",
     "Log",
-    // The errors of tasks quote commands and the options of mounts.
+    // The errors of tasks and containers quote commands and the options of mounts.
     "Err",
+    "Error",
     "Message",
     // The content of configs.
     "Data",
@@ -243,6 +245,8 @@ mod tests {
     fn hidden_fields_keep_their_types_and_labels_stay() {
         let mut document = json!([{
             "Command": "redis-server --requirepass hunter2",
+            "Path": "mysql -phunter2",
+            "State": { "Error": "exec: mysql -phunter2: not found" },
             "Config": { "Env": ["PASSWORD=hunter2"], "Labels": { "Env": "production" } },
             "Mounts": [{ "DriverConfig": { "Options": { "o": "password=hunter2" } } }],
         }]);
@@ -250,6 +254,8 @@ mod tests {
 
         let expected = json!([{
             "Command": "",
+            "Path": "",
+            "State": { "Error": "" },
             "Config": { "Env": [], "Labels": { "Env": "production" } },
             "Mounts": [{ "DriverConfig": { "Options": {} } }],
         }]);
