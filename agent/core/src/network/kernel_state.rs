@@ -77,7 +77,8 @@ pub enum Element {
     Encrypted(Subnet),
     /// A node's address on the host network.
     NodeAddress(Ipv4Addr),
-    /// Another address of a node. Its connections may come from there, but not its tunnel packets.
+    /// Another address of a node, or a floating IP. A node's connections may come from there, but
+    /// not its tunnel packets.
     SecondaryNodeAddress(Ipv4Addr),
     /// One of several devices of this node on its host network. Tunnel packets may arrive on any.
     Uplink(u32),

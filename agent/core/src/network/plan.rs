@@ -176,6 +176,10 @@ impl Plan<'_> {
             }
         }
 
+        for mapped in &self.view.map.floating.all {
+            self.add_element(Element::SecondaryNodeAddress(mapped.floating.address));
+        }
+
         // With a single uplink, the firewall's check of the reverse path is enough.
         if self.host.uplinks.len() > 1 {
             for device in &self.host.uplinks {

@@ -621,10 +621,10 @@ fn drop_unencrypted() -> Vec<RuleBuilder> {
 fn from_containers() -> Vec<RuleBuilder> {
     let to_own_network = rule().in_set(&[INPUT, DESTINATION], BRIDGE_SUBNETS);
     let from_internal_network = rule().in_set(&[INPUT], INTERNAL_BRIDGES);
-    let to_nodes = |port| {
+    let to_nodes = |addresses, port| {
         rule()
             .goes_to_port(TCP, port)
-            .in_set(&[DESTINATION], NODE_IPS)
+            .in_set(&[DESTINATION], addresses)
     };
     let to_published_port = has_dnat().not_in_set(&[ORIGINAL_DESTINATION], VIRTUAL_IPS);
     let to_other_network = rule().in_set(&[DESTINATION], CLUSTER_SUBNETS);
@@ -633,8 +633,10 @@ fn from_containers() -> Vec<RuleBuilder> {
         to_own_network.accept(),
         from_internal_network.drop(),
         // These connections would have the node's address, and use up its limits.
-        to_nodes(ports::MANAGER).drop(),
-        to_nodes(ports::TRANSFER).drop(),
+        to_nodes(NODE_IPS, ports::MANAGER).drop(),
+        to_nodes(NODE_IPS, ports::TRANSFER).drop(),
+        to_nodes(SECONDARY_NODE_IPS, ports::MANAGER).drop(),
+        to_nodes(SECONDARY_NODE_IPS, ports::TRANSFER).drop(),
         // Published ports are also reachable from other networks.
         to_published_port.accept(),
         to_other_network.drop(),
