@@ -33,6 +33,7 @@ const SEARCHES_MAX: u32 = 5;
 const SEARCH_DELAY: Duration = Duration::from_secs(1);
 
 const NOT_ON_ANY_NODE: &str = "no node has it for this platform";
+const UNCONFIRMED: &str = "only workers have it, so the registry must confirm their copy";
 const NEVER_COPIED: &str = "`--image-share never` forbids a copy from another node";
 const NEVER_PULLED: &str = "the service never pulls it: build it on a node, or use `--pull missing \
                             --image-share prefer`";
@@ -186,6 +187,7 @@ impl Images {
         // The stream is kept until the end of a pull, because other nodes wait for it.
         let (location, _stream) = self.search(request).await.unzip();
         let is_puller = location.as_ref().is_some_and(|it| it.pull);
+        let needs_confirmation = location.as_ref().is_some_and(|it| it.needs_confirmation);
         let refusal = location
             .as_ref()
             .map(|it| it.refusal.clone())
@@ -209,7 +211,10 @@ impl Images {
                 no_such_image(&format!("{NOT_ON_ANY_NODE}, and {NEVER_PULLED}"))
             }
             Some(sources) => match self.copy(&request.image, sources, &progress).await {
-                Ok(()) => return Ok(()),
+                Ok(id) if needs_confirmation => {
+                    return Box::pin(self.confirm(&id, request, login, progress)).await;
+                }
+                Ok(id) => return self.name_copy(&id, &request.image).await,
                 // A pull would fill the disk.
                 Err(CopyError::NoSpace(error)) => {
                     let detail = error.to_string();
@@ -243,6 +248,43 @@ impl Images {
             Err(_) if may_be_copied => Err(failure),
             pulled => pulled.map_err(|it| with_reason(NOT_ON_ANY_NODE, it)),
         }
+    }
+
+    /// Has the engine pull an image that a worker has just sent. It compares what it has with the
+    /// registry's manifest, and downloads only what differs: nothing, if the worker was honest.
+    async fn confirm(
+        &self,
+        id: &str,
+        request: &ImageRequest,
+        login: Option<v1::SealedLogin>,
+        progress: mpsc::Sender<PullProgress>,
+    ) -> OperationResult {
+        let image = &request.image;
+        let is_pinned = image.digest().is_some();
+        if !is_pinned && request.share == ImageShare::Only {
+            return self.name_copy(id, image).await;
+        }
+
+        match self.pull(request, login, progress).await {
+            Ok(()) => {
+                // The copy and the pulled image may be the same, so that gets its tags first.
+                if Box::pin(self.docker.local_name(image)).await.is_ok() {
+                    self.docker.discard_image(id).await;
+                }
+                Ok(())
+            }
+            // The copy stays without a name, so the next attempt needn't transfer its layers.
+            Err(failure) if is_pinned => Err(with_reason(UNCONFIRMED, failure)),
+            // A tag promises nothing, and may be in no registry.
+            Err(_) => self.name_copy(id, image).await,
+        }
+    }
+
+    async fn name_copy(&self, id: &str, image: &ImageRef) -> OperationResult {
+        let named = self.docker.name_image(id, image).await;
+        named.map_err(|error| OperationFailure::ImageCopyFailed {
+            detail: error.to_string(),
+        })
     }
 
     /// Lists this node's images, as the answer for the manager.
@@ -283,6 +325,7 @@ impl Images {
         } else {
             ImageShare::Prefer
         };
+        let login = request.login;
         let request = ImageRequest {
             image,
             platform,
@@ -291,7 +334,7 @@ impl Images {
         };
         // Without a task, no command shows the progress.
         let (progress, _) = mpsc::channel(1);
-        Box::pin(self.get(&request, None, progress))
+        Box::pin(self.get(&request, login, progress))
             .await
             .map_err(PrefetchError::Copy)
     }

@@ -346,6 +346,9 @@ pub struct Replicas {
 pub struct StackRequest {
     pub spec: StackSpec,
     pub resolve_image: ResolveImage,
+    /// The images of the services with `build`. Any node may have built them, even if a registry
+    /// has the same name.
+    pub built_images: Vec<ImageRef>,
     pub git: Option<GitDeployment>,
 }
 

@@ -40,7 +40,7 @@ pub(crate) async fn on_own_thread<T: Send + 'static>(
     const LIMIT: Duration = Duration::from_secs(30);
 
     let (sender, answer) = oneshot::channel();
-    std::thread::Builder::new().spawn(move || drop(sender.send(prefer_host_namespace(read))))?;
+    thread::Builder::new().spawn(move || drop(sender.send(prefer_host_namespace(read))))?;
 
     let answered = tokio::time::timeout(LIMIT, answer).await?;
     answered.map_err(io::Error::other)?

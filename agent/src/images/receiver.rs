@@ -77,13 +77,13 @@ struct Progress<'a> {
 }
 
 impl Images {
-    /// Copies the image from one of the nodes.
+    /// Copies the image from one of the nodes. Returns the ID of the copy, which has no name yet.
     pub(super) async fn copy(
         &self,
         image: &ImageRef,
         mut peers: Vec<v1::ImagePeer>,
         reports: &mpsc::Sender<PullProgress>,
-    ) -> Result<(), CopyError> {
+    ) -> Result<String, CopyError> {
         let is_distant = |peer: &v1::ImagePeer| self.peers.is_distant(NodeId(peer.node));
         peers.sort_by_cached_key(is_distant);
         peers.truncate(SOURCES_MAX);
@@ -117,7 +117,7 @@ impl Images {
             // The engine may lack the files of a layer that it runs.
             let lacks_files = match &copied {
                 _ if known == 0 => false,
-                Ok(()) => !sender::has_files(&self.docker, image).await,
+                Ok(id) => !sender::has_files(&self.docker, id).await,
                 Err(error) => !matches!(error, ReceiveError::Connection(_)),
             };
             if lacks_files {
@@ -125,7 +125,7 @@ impl Images {
             }
 
             match copied {
-                Ok(()) => return Ok(()),
+                Ok(id) => return Ok(id),
                 Err(ReceiveError::NoSpace(error)) => return Err(CopyError::NoSpace(error)),
                 Err(ReceiveError::Refused(error)) => failures.push(error),
                 Err(ReceiveError::Connection(error)) => {
@@ -170,7 +170,7 @@ impl Images {
         sources: &[Source],
         known_layers: usize,
         reports: &mpsc::Sender<PullProgress>,
-    ) -> Result<(), ReceiveError> {
+    ) -> Result<String, ReceiveError> {
         let peer = &sources[0].peer;
         let stored = &sources[0].image;
         let missing_bytes = space::missing_bytes(stored, known_layers);
@@ -219,8 +219,8 @@ impl Images {
             Err(error) => return Err(error),
         };
 
-        match Box::pin(self.docker.name_image(&id, image, &peer.version)).await {
-            Ok(true) => Ok(()),
+        match Box::pin(self.docker.check_version(&id, &peer.version)).await {
+            Ok(true) => Ok(id),
             Ok(false) => Err(ReceiveError::Damaged(
                 "it has sent another image".to_owned(),
             )),

@@ -5,7 +5,6 @@ use crate::engine::docker::Docker;
 use crate::transfer::{Peers, REQUEST_BYTES_MAX};
 use archive::{ArchiveError, Export};
 use bytes::{Buf as _, Bytes};
-use common::image::ImageRef;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
 use proto::v1;
@@ -162,8 +161,8 @@ async fn export(
 
 /// Whether this node can send the image to others. With the containerd image store, an engine can
 /// run an image without having its files. Then it exports no layers.
-pub(super) async fn has_files(docker: &Docker, image: &ImageRef) -> bool {
-    let Ok(Some(stored)) = docker.stored_image(image.full()).await else {
+pub(super) async fn has_files(docker: &Docker, id: &str) -> bool {
+    let Ok(Some(stored)) = docker.stored_image(id).await else {
         return true;
     };
     if !stored.has_containerd_store {

@@ -173,7 +173,8 @@ impl NodeImage {
         self.references.iter().filter_map(|it| it.split_once('@'))
     }
 
-    fn is_from_registry(&self, digest: &str) -> bool {
+    /// Whether one of this image's digests is a registry's, as opposed to one that skep has made.
+    pub fn is_from_registry(&self, digest: &str) -> bool {
         digest != self.version && !digest.starts_with(BUILD_DIGEST)
     }
 

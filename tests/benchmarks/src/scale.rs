@@ -496,6 +496,7 @@ impl Bench<'_> {
         let stack = Box::new(StackRequest {
             spec: spec.try_into()?,
             resolve_image: ResolveImage::Never,
+            built_images: Vec::new(),
             git: None,
         });
         Ok(v1::ExecuteRequest::new(

@@ -2,7 +2,7 @@
 
 use common::network::ports;
 use std::time::Instant;
-use tests::cluster::{WAIT_LIMIT, boot, ready, rows, skep, text};
+use tests::cluster::{WAIT_LIMIT, boot, containers, ready, rows, skep, text};
 use tests::domains::form_with_visitor;
 use tests::hosts::{Daemon, Host, Lab, Signal, binary};
 
@@ -75,6 +75,15 @@ fn the_address_survives_a_drain_a_cut_cable_and_the_only_manager() {
         holders(&lab, &address)[0]
     };
     let first = wait_for_holder("it answers", &|_| true);
+
+    // A container must not use up its node's connections to the daemon that holds the address.
+    let other = lab.host(first % 3 + 1);
+    let container = containers(other, "web").remove(0);
+    for (port, expected) in [(443, true), (ports::TRANSFER, false)] {
+        let target = format!("{address}:{port}");
+        let reached = other.docker(&["exec", &container, "/testbox", "reach", &target]);
+        assert_eq!(reached.is_ok(), expected, "{target}");
+    }
 
     // Avahi leaves out devices without multicast.
     let device = lab.host(first).shell("ip -o link | grep ipskep").ok();

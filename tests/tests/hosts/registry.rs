@@ -122,6 +122,74 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_worker_cannot_replace_a_registry_s_image_and_still_sends_the_real_one() {
+    let lab = boot("forged-image", 2);
+    form(&lab, 1);
+    let registry = Registry::new(&lab);
+    let [manager, worker] = [1, 2].map(|it| lab.host(it));
+    registry.skep_login(manager).ok();
+
+    let create = |name: &str, role: &str, rest: &str| {
+        let constraint = format!("--constraint node.role=={role}");
+        skep(
+            &lab,
+            &format!("service create -q --name {name} {constraint} {rest}"),
+        )
+    };
+    // Returns the registry's digest, which is not known to any node afterwards.
+    let publish = |number: &str| {
+        let image = testbox(IMAGE).file("version", number);
+        manager.load_image(&image.archive());
+        let pushed = manager.run(&["docker", "push", IMAGE]).ok();
+        manager.docker(&["image", "rm", IMAGE]).ok();
+
+        let digest = pushed.split(' ').find(|it| it.starts_with("sha256:"));
+        digest.expect("docker prints it").to_owned()
+    };
+
+    worker.load_image(&testbox(IMAGE).file("version", "forged").archive());
+    for (name, options) in [("tagged", ""), ("always", "--pull always"), ("pinned", "")] {
+        let digest = publish(name);
+        let digest_tag = IMAGE.replace("latest", &digest.replace(':', "-"));
+        worker.docker(&["tag", IMAGE, &digest_tag]).ok();
+
+        let pin = if name == "pinned" {
+            format!("@{digest}")
+        } else {
+            String::new()
+        };
+        create(name, "manager", &format!("{options} {IMAGE}{pin}")).ok();
+        assert_eq!(read_in_containers(&lab, name, "/version"), [name]);
+    }
+
+    let honest = format!("{IMAGE}@{}", publish("honest"));
+    create(
+        "db",
+        "worker",
+        &format!("--mount src=rows,dst=/data {honest}"),
+    )
+    .ok();
+    let downloads = registry.downloads().len();
+
+    // The target of a move gets the image before it has a task, and so needs the login early.
+    skep(
+        &lab,
+        "service update -q --constraint-rm node.role==worker db",
+    )
+    .ok();
+    skep(&lab, "volume mv --yes rows rasp1").ok();
+    wait_running(&lab, manager, "db", 1);
+    assert_eq!(read_in_containers(&lab, "db", "/version"), ["honest"]);
+    assert!(
+        !manager
+            .program_log("skep")
+            .contains("cannot copy the image")
+    );
+    assert_eq!(registry.downloads().len(), downloads);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_pull_succeeds_after_a_restart_of_the_registry() {
     let lab = boot("registry-restart", 2);
     form(&lab, 1);

@@ -89,25 +89,29 @@ impl Docker {
         Ok(loaded.swap_remove(0))
     }
 
-    /// Names a loaded image. If it is not the expected version, removes it and returns false.
-    pub(crate) async fn name_image(
-        &self,
-        id: &str,
-        image: &ImageRef,
-        expected_version: &str,
-    ) -> EngineResult<bool> {
+    /// Whether a loaded image is the expected version. If it isn't, removes it.
+    pub(crate) async fn check_version(&self, id: &str, expected: &str) -> EngineResult<bool> {
         let client = self.client().await?;
-        if !expected_version.is_empty() {
-            let loaded = self.quickly(Box::pin(inspect(&client, id))).await?;
-            if loaded.is_none_or(|it| version(&it).to_string() != expected_version) {
-                remove_unnamed(&client, id).await;
-                return Ok(false);
-            }
-        }
+        let loaded = self.quickly(Box::pin(inspect(&client, id))).await?;
 
+        let is_expected = loaded.is_some_and(|it| version(&it).to_string() == expected);
+        if !is_expected {
+            remove_unnamed(&client, id).await;
+        }
+        Ok(is_expected)
+    }
+
+    pub(crate) async fn name_image(&self, id: &str, image: &ImageRef) -> EngineResult {
+        let client = self.client().await?;
         let named = Box::pin(add_tags(&client, id, image)).await;
-        named.map_err(|error| self.error(error))?;
-        Ok(true)
+        named.map_err(|error| self.error(error))
+    }
+
+    /// Removes a loaded image, unless it has got a name since.
+    pub(crate) async fn discard_image(&self, id: &str) {
+        if let Ok(client) = self.client().await {
+            remove_unnamed(&client, id).await;
+        }
     }
 }
 
@@ -206,7 +210,7 @@ async fn remove_unnamed(client: &bollard::Docker, id: &str) {
             .remove_image(id, None::<RemoveImageOptions>, None)
             .await;
         if let Err(error) = allow_missing(removed.map(drop)) {
-            tracing::warn!(%error, image = id, "cannot remove a damaged image");
+            tracing::warn!(%error, image = id, "cannot remove an unused copy of an image");
         }
     }
 }

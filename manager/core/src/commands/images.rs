@@ -18,11 +18,18 @@ struct Chosen {
     warning: Option<String>,
 }
 
+/// What a stack tells about the origin of its images. Other requests have the default.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ImageOrigins<'a> {
+    pub(super) deploying_node: Option<NodeId>,
+    pub(super) built_images: &'a [ImageRef],
+}
+
 /// Completes the specs, and returns warnings. `resolve` says when an image gets a new version.
 pub(super) fn resolve_specs(
     context: Context<'_>,
     specs: &mut [ServiceSpec],
-    deploying_node: Option<NodeId>,
+    origins: ImageOrigins<'_>,
     resolve: impl Fn(&ContainerSpec) -> ResolveImage,
 ) -> Decided<Vec<String>> {
     for schedule in specs.iter_mut().flat_map(|it| &mut it.schedule) {
@@ -30,13 +37,14 @@ pub(super) fn resolve_specs(
         schedule::complete_zone(&mut schedule.zone, found)?;
     }
 
-    let versions = choose_versions(context, specs, deploying_node, resolve)?;
+    let versions = choose_versions(context, specs, origins, resolve)?;
 
     let view = context.view;
     let mut warnings = BTreeSet::new();
     for (spec, chosen) in specs.iter_mut().zip(versions) {
         Arc::make_mut(&mut spec.task).container.image = chosen.image;
-        spec.local_tag = image_versions::local_tag(view.state, view.reported, spec, deploying_node);
+        spec.local_tag =
+            image_versions::local_tag(view.state, view.reported, spec, origins.deploying_node);
         warnings.extend(chosen.warning);
     }
     Ok(warnings.into_iter().collect())
@@ -61,7 +69,9 @@ pub fn newer_images(context: Context<'_>) -> Decided<Vec<NewerImage>> {
         specs.push(spec);
     }
 
-    let versions = choose_versions(context, &specs, None, |_| ResolveImage::Always)?;
+    let versions = choose_versions(context, &specs, ImageOrigins::default(), |_| {
+        ResolveImage::Always
+    })?;
     let pairs = with_tags.into_iter().zip(versions);
     Ok(pairs.filter_map(|(it, chosen)| newer(it, chosen)).collect())
 }
@@ -90,7 +100,7 @@ fn newer(service: &Service, chosen: Chosen) -> Option<NewerImage> {
 fn choose_versions(
     context: Context<'_>,
     specs: &[ServiceSpec],
-    deploying_node: Option<NodeId>,
+    origins: ImageOrigins<'_>,
     resolve: impl Fn(&ContainerSpec) -> ResolveImage,
 ) -> Decided<Vec<Chosen>> {
     let view = context.view;
@@ -105,8 +115,15 @@ fn choose_versions(
     }
 
     let find = |spec: &ServiceSpec| {
-        let resolve = resolve(&spec.task.container);
-        image_versions::find(view.state, view.reported, spec, resolve, deploying_node)
+        let container = &spec.task.container;
+        let node = origins.deploying_node;
+        let mut version =
+            image_versions::find(view.state, view.reported, spec, resolve(container), node);
+
+        if origins.built_images.contains(&container.image) {
+            version.trust_workers();
+        }
+        version
     };
     let versions: Vec<ImageVersion> = specs.iter().map(find).collect();
 

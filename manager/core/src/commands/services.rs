@@ -1,6 +1,6 @@
 //! The commands that create, update, roll back, scale and run single services.
 
-use super::images::resolve_specs;
+use super::images::{ImageOrigins, resolve_specs};
 use super::reported_risks::SpecChanges;
 use super::{Context, Decided, Decision};
 use crate::requests::{self, bypasses, schedule, volume_policies, volumes};
@@ -21,7 +21,12 @@ pub(super) fn create(
 ) -> Decided {
     let state = context.view.state;
     let mut spec = spec.clone();
-    let of_image = resolve_specs(context, slice::from_mut(&mut spec), None, |_| resolve)?;
+    let of_image = resolve_specs(
+        context,
+        slice::from_mut(&mut spec),
+        ImageOrigins::default(),
+        |_| resolve,
+    )?;
 
     let created = requests::create_service(state, spec, ids)?;
     let (mut decision, revision) = set_spec(context, created.id, created.changes)?;
@@ -41,7 +46,12 @@ pub(super) fn update(
     resolve: ResolveImage,
 ) -> Decided {
     let mut new = new.clone();
-    let of_image = resolve_specs(context, slice::from_mut(&mut new), None, |_| resolve)?;
+    let of_image = resolve_specs(
+        context,
+        slice::from_mut(&mut new),
+        ImageOrigins::default(),
+        |_| resolve,
+    )?;
 
     let (changes, warnings) = requests::edit_service(context.view.state, id, base, old, &new)?;
     let (mut decision, revision) = set_spec(context, id, changes)?;

@@ -3,7 +3,7 @@
 //! A command commits only the first step of a deployment, and `features::deployments` decides the
 //! others. The user confirms all of them at once, before a migration changes anything.
 
-use super::images::resolve_specs;
+use super::images::{ImageOrigins, resolve_specs};
 use super::reported_risks::{Findings, SpecChanges};
 use super::{Context, Decided, Decision};
 use crate::requests::stacks::{self, StackPlan, TakeoverPlan};
@@ -144,7 +144,11 @@ impl<'a> Resolved<'a> {
                 request.resolve_image
             }
         };
-        let of_images = resolve_specs(context, &mut spec.services, spec.node, resolve)?;
+        let origins = ImageOrigins {
+            deploying_node: spec.node,
+            built_images: &request.built_images,
+        };
+        let of_images = resolve_specs(context, &mut spec.services, origins, resolve)?;
         warnings.extend(of_images);
 
         if request.git.is_none() {

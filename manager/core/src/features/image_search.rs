@@ -1,10 +1,13 @@
 //! Decides where a node gets an image that it lacks: from other nodes, or from the registry. One
 //! node at a time pulls an image, so that a slow line or a rate limit counts only once.
+//!
+//! A worker can report any image under any digest. So unless the digest proves itself, or a manager
+//! has the same image, the receiver has the registry confirm its copy.
 
 use crate::leader::Leader;
 use common::image::platform::Platform;
 use common::image::{ImageRef, NodeImage};
-use common::node::Node;
+use common::node::{Node, Role};
 use common::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -116,12 +119,34 @@ impl Leader {
 
         // An image for older processors is only the second choice.
         prefer(&mut sources, |it| it.platform.arch == wanted.arch);
-        // If the digest is a version, other images do not have it, whatever their node reports.
-        prefer(&mut sources, |it| {
-            image.digest() == Some(it.version.as_str())
-        });
+        prefer(&mut sources, |it| self.can_vouch_for(image, it));
 
         sources
+    }
+
+    /// Whether the registry must confirm a copy from these sources.
+    pub fn needs_confirmation(&self, image: &ImageRef, sources: &[(&Node, &NodeImage)]) -> bool {
+        sources.iter().any(|(_, it)| !self.can_vouch_for(image, it))
+    }
+
+    /// Whether `stored` is known to be what the reference means, without asking a registry.
+    fn can_vouch_for(&self, image: &ImageRef, stored: &NodeImage) -> bool {
+        // The receiver computes the version itself. And no registry has the digest of a build.
+        if image
+            .digest()
+            .is_some_and(|it| !stored.is_from_registry(it))
+        {
+            return true;
+        }
+
+        let mut managers = self
+            .state()
+            .nodes()
+            .filter(|it| it.spec.role == Role::Manager);
+        managers.any(|manager| {
+            let own = self.reported().image_on(manager.id, image);
+            own.is_some_and(|it| it.version == stored.version)
+        })
     }
 
     /// Returns whether the registry may have the image for this platform, while the nodes have it
@@ -152,7 +177,7 @@ fn prefer(sources: &mut Vec<(&Node, &NodeImage)>, is_better: impl Fn(&NodeImage)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::node::{NodeKind, NodeSpec, Role};
+    use common::node::{NodeKind, NodeSpec};
 
     const NODE: NodeId = NodeId(1);
 

@@ -1,14 +1,16 @@
 //! Decides which version of its image a service gets. A tag can move to a newer version, so the
 //! spec contains the digest of one version: `redis:7@sha256:…`.
+//!
+//! A worker can give any image any tag. So its tag decides only if no registry has that name.
 
 use crate::planner::reported_state::ReportedState;
 use crate::state::State;
-use common::NodeId;
 use common::container::{ContainerSpec, ImageShare};
 use common::image::platform::Platform;
 use common::image::{ImageRef, LocalTag, NodeImage, ResolveImage};
-use common::node::{Availability, Role};
+use common::node::{Availability, Node, Role};
 use common::service::{Service, ServiceSpec};
+use common::{Name, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the registries have answered for each image.
@@ -39,6 +41,28 @@ pub struct ImageVersion {
     /// A registry's digests for `on_nodes`. Changing to one would only replace the tasks.
     synonyms: BTreeSet<String>,
     warning: Option<String>,
+    /// It is set if `on_nodes` rests only on what a worker reports.
+    claim: Option<Box<Claim>>,
+}
+
+/// A worker's report of what a tag means, and what to use instead if a registry has that tag.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Claim {
+    worker: Name,
+    /// The digests that a registry may have for the worker's image.
+    digests: BTreeSet<String>,
+    /// The worker's image under one of those. If the registry confirms it, a new service can start
+    /// on it instead of on the newest version, so that `down` and `up` don't upgrade a database.
+    pulled: Option<ImageRef>,
+    without_workers: ImageVersion,
+}
+
+/// Whose images are considered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Nodes {
+    All,
+    /// The managers, and the node where the user works.
+    Trusted,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +99,53 @@ impl RegistryAnswer {
 impl ImageVersion {
     /// The images whose digests [`ImageVersion::choose`] needs.
     pub fn lookups(&self) -> Vec<&ImageRef> {
+        let mut lookups = self.own_lookups();
+
+        if let Some(claim) = &self.claim {
+            lookups.push(&self.given);
+            lookups.extend(&claim.pulled);
+            lookups.extend(claim.without_workers.lookups());
+        }
+        lookups
+    }
+
+    /// Takes the newest version even from a worker, for an image that the cluster builds itself.
+    pub fn trust_workers(&mut self) {
+        self.claim = None;
+    }
+
+    /// Returns the image for the spec, and a warning.
+    pub fn choose(mut self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
+        let is_found = |image| {
+            answers
+                .get(image)
+                .and_then(RegistryAnswer::digest)
+                .is_some()
+        };
+
+        let claim = self.claim.take();
+        let Some(claim) = claim.filter(|_| is_found(&self.given)) else {
+            return self.choose_by_origin(answers);
+        };
+        if let Some(pulled) = claim.pulled.as_ref().filter(|it| is_found(it)) {
+            return (pulled.clone(), None);
+        }
+
+        let (image, warning) = claim.without_workers.choose_by_origin(answers);
+        let is_same = image.digest().is_some_and(|it| claim.digests.contains(it));
+        if is_same || self.origin == Origin::Registry {
+            return (image, warning);
+        }
+
+        let warning = format!(
+            "node {} has its own version of {}, but the registry's takes precedence. To run that \
+             node's, use the image {}",
+            claim.worker, self.given, self.on_nodes
+        );
+        (image, Some(warning))
+    }
+
+    fn own_lookups(&self) -> Vec<&ImageRef> {
         match &self.origin {
             Origin::Fixed => Vec::new(),
             Origin::Node if self.given.has_official_name() => Vec::new(),
@@ -84,14 +155,14 @@ impl ImageVersion {
         }
     }
 
-    /// Returns the image for the spec, and a warning.
-    pub fn choose(self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
+    fn choose_by_origin(self, answers: &RegistryAnswers) -> (ImageRef, Option<String>) {
         let ImageVersion {
             given,
             on_nodes,
             origin,
             synonyms,
             warning,
+            claim: _,
         } = self;
         let found = |image| given.with_digest(answers.get(image)?.digest()?);
         let failure_of = |image| answers.get(image)?.failure();
@@ -143,99 +214,39 @@ pub fn find(
     resolve: ResolveImage,
     deploying_node: Option<NodeId>,
 ) -> ImageVersion {
-    let container = &spec.task.container;
-    let image = &container.image;
-    let version = |on_nodes: &ImageRef, origin| ImageVersion {
-        given: image.clone(),
-        on_nodes: on_nodes.clone(),
-        origin,
-        synonyms: BTreeSet::new(),
-        warning: None,
+    let request = Request {
+        state,
+        reported,
+        container: &spec.task.container,
+        service: state.service_named(spec.name.as_str()).map(|it| &**it),
+        resolve,
+        deploying_node,
     };
-
-    let service = state.service_named(spec.name.as_str()).map(|it| &**it);
-    let is_same = |it: &&ImageRef| {
-        it.without_digest()
-            .is_some_and(|it| it.full() == image.full())
-    };
-    let current = service
-        .map(|it| &it.spec.task.container.image)
-        .filter(is_same);
-    let keeps_current = resolve == ResolveImage::Changed && current.is_some();
-    let has_versions = image.repository_and_tag().is_some();
-    if keeps_current || resolve == ResolveImage::Never || !has_versions {
-        return version(current.unwrap_or(image), Origin::Fixed);
-    }
-
-    let mut candidates = Candidates::of(state, reported, container, service);
-    let pinned = current.filter(|it| it.digest().is_some());
-    if resolve == ResolveImage::Missing
-        && !candidates.is_newest_built()
-        && let Some((service, pinned)) = service.zip(pinned)
-    {
-        let replacement = deploying_node
-            .and_then(|node| replacement_on(node, state, reported, &service.spec))
-            .filter(|it| candidates.all.contains(it));
-
-        match replacement {
-            Some(replacement) => candidates.make_newest(replacement),
-            None => return version(pinned, Origin::Fixed),
-        }
-    }
-
-    let newest = candidates.all.last();
-    let origin = match container.missing_image_source() {
-        None | Some(ImageShare::Only) => Origin::Fixed,
-        Some(_) if resolve == ResolveImage::Missing => candidates.origin_without_pull(state),
-        Some(ImageShare::Prefer | ImageShare::Never) => candidates.origin(),
-    };
-
-    // Tasks must not go back to an earlier version only because a registry does not respond, or the
-    // node with the tag is down.
-    let is_outdated =
-        |it: &&NodeImage| it.is_copy && (had(service, it) || origin == Origin::Registry);
-    if let Some(pinned) = pinned
-        && newest.is_none_or(is_outdated)
-    {
-        return version(pinned, origin);
-    }
-    if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
-        return ImageVersion {
-            synonyms: candidates.synonyms(state, pinned.filter(|it| **it == common)),
-            ..version(&common, origin)
-        };
-    }
-
-    let consequence = match pinned {
-        Some(_) => "the service keeps its version",
-        None => "later versions with this tag are not rolled out",
-    };
-    let mut warning = None;
-    if newest.is_some() {
-        warning = Some(format!(
-            "{image} has versions for several platforms, but not from the same build, so \
-             {consequence}: use `skep build` for all platforms"
-        ));
-    }
-    ImageVersion {
-        warning,
-        ..version(pinned.unwrap_or(image), origin)
-    }
+    request.find()
 }
 
-/// The base image of a build, with its newest version on the nodes.
+/// Finds the version of a build's base image, as for a new service on the node that builds.
 pub fn base_image(
     state: &State,
     reported: &ReportedState,
     image: &ImageRef,
     platform: &Platform,
-) -> Option<ImageRef> {
+    builder: NodeId,
+) -> ImageVersion {
     let container = ContainerSpec {
         platform: Some(platform.clone()),
         ..ContainerSpec::of_image(image.clone())
     };
 
-    Candidates::of(state, reported, &container, None).with_common_digest(None)
+    let request = Request {
+        state,
+        reported,
+        container: &container,
+        service: None,
+        resolve: ResolveImage::Missing,
+        deploying_node: Some(builder),
+    };
+    request.find()
 }
 
 /// Returns the [`ServiceSpec::local_tag`] for a spec whose image has its version.
@@ -258,6 +269,178 @@ pub fn local_tag(
         node,
         version: tagged.map(|it| it.version.clone()),
     })
+}
+
+/// A tag whose version is wanted.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    state: &'a State,
+    reported: &'a ReportedState,
+    container: &'a ContainerSpec,
+    service: Option<&'a Service>,
+    resolve: ResolveImage,
+    deploying_node: Option<NodeId>,
+}
+
+impl<'a> Request<'a> {
+    fn find(&self) -> ImageVersion {
+        let container = self.container;
+        if container.always_pulls() {
+            return self.find_among(Nodes::Trusted);
+        }
+
+        let mut version = self.find_among(Nodes::All);
+        let pinned = self.current_image().filter(|it| it.digest().is_some());
+
+        let may_pull = matches!(
+            container.missing_image_source(),
+            Some(ImageShare::Prefer | ImageShare::Never)
+        );
+        let is_chosen_now = match self.resolve {
+            ResolveImage::Never => false,
+            ResolveImage::Always | ResolveImage::Missing | ResolveImage::Changed => {
+                container.image.repository_and_tag().is_some() && pinned != Some(&version.on_nodes)
+            }
+        };
+        if !may_pull || !is_chosen_now {
+            return version;
+        }
+
+        let candidates = Candidates::of(self);
+        if let Some((worker, image)) = self.claim_on(&version.on_nodes, &candidates) {
+            let digests = candidates.registry_digests(image);
+            let is_new = self.resolve == ResolveImage::Missing && pinned.is_none();
+            let pulled = digests.first().filter(|_| is_new);
+
+            version.claim = Some(Box::new(Claim {
+                worker: worker.name.clone(),
+                pulled: pulled.and_then(|it| container.image.with_digest(it)),
+                digests,
+                without_workers: self.find_among(Nodes::Trusted),
+            }));
+        }
+        version
+    }
+
+    fn find_among(&self, nodes: Nodes) -> ImageVersion {
+        let Request {
+            state,
+            reported,
+            container,
+            service,
+            resolve,
+            deploying_node,
+        } = *self;
+        let image = &container.image;
+        let version = |on_nodes: &ImageRef, origin| ImageVersion {
+            given: image.clone(),
+            on_nodes: on_nodes.clone(),
+            origin,
+            synonyms: BTreeSet::new(),
+            warning: None,
+            claim: None,
+        };
+
+        let current = self.current_image();
+        let keeps_current = resolve == ResolveImage::Changed && current.is_some();
+        let has_versions = image.repository_and_tag().is_some();
+        if keeps_current || resolve == ResolveImage::Never || !has_versions {
+            return version(current.unwrap_or(image), Origin::Fixed);
+        }
+
+        let mut candidates = Candidates::of(self);
+        if nodes == Nodes::Trusted {
+            candidates.retain_trusted();
+        }
+
+        let pinned = current.filter(|it| it.digest().is_some());
+        if resolve == ResolveImage::Missing
+            && !candidates.is_newest_built()
+            && let Some((service, pinned)) = service.zip(pinned)
+        {
+            let replacement = deploying_node
+                .and_then(|node| replacement_on(node, state, reported, &service.spec))
+                .filter(|it| candidates.all.contains(it));
+
+            match replacement {
+                Some(replacement) => candidates.make_newest(replacement),
+                None => return version(pinned, Origin::Fixed),
+            }
+        }
+
+        let newest = candidates.all.last();
+        let origin = match container.missing_image_source() {
+            None | Some(ImageShare::Only) => Origin::Fixed,
+            Some(_) if container.always_pulls() => Origin::Registry,
+            Some(_) if resolve == ResolveImage::Missing => candidates.origin_without_pull(state),
+            Some(ImageShare::Prefer | ImageShare::Never) => candidates.origin(),
+        };
+
+        // Tasks must not go back to an earlier version only because a registry does not respond, or
+        // the node with the tag is down.
+        let is_outdated =
+            |it: &&NodeImage| it.is_copy && (had(service, it) || origin == Origin::Registry);
+        if let Some(pinned) = pinned
+            && newest.is_none_or(is_outdated)
+        {
+            return version(pinned, origin);
+        }
+        if let Some(common) = candidates.with_common_digest(current.and_then(ImageRef::digest)) {
+            return ImageVersion {
+                synonyms: candidates.synonyms(state, pinned.filter(|it| **it == common)),
+                ..version(&common, origin)
+            };
+        }
+
+        let consequence = match pinned {
+            Some(_) => "the service keeps its version",
+            None => "later versions with this tag are not rolled out",
+        };
+        let mut warning = None;
+        if newest.is_some() {
+            warning = Some(format!(
+                "{image} has versions for several platforms, but not from the same build, so \
+                 {consequence}: use `skep build` for all platforms"
+            ));
+        }
+        ImageVersion {
+            warning,
+            ..version(pinned.unwrap_or(image), origin)
+        }
+    }
+
+    /// Returns the image of the service, if it has the same name and tag.
+    fn current_image(&self) -> Option<&'a ImageRef> {
+        let current = &self.service?.spec.task.container.image;
+        (current.without_digest()?.full() == self.container.image.full()).then_some(current)
+    }
+
+    /// Returns a worker and its image, if no trusted node has the `chosen` one.
+    fn claim_on(
+        &self,
+        chosen: &ImageRef,
+        candidates: &Candidates<'_>,
+    ) -> Option<(&'a Node, &'a NodeImage)> {
+        if chosen.digest().is_some() && candidates.trusted.iter().any(|it| it.is(chosen)) {
+            return None;
+        }
+
+        let mut sources = self.sources();
+        sources.find(|(node, image)| image.is(chosen) && !self.is_trusted(node, image))
+    }
+
+    /// A copy is only as trustworthy as its sender, unless a registry has confirmed it.
+    fn is_trusted(&self, node: &Node, image: &NodeImage) -> bool {
+        let is_trusted_node =
+            node.spec.role == Role::Manager || Some(node.id) == self.deploying_node;
+        is_trusted_node && (!image.is_copy || image.is_in_registry())
+    }
+
+    /// Returns the nodes that have the tag, with their images.
+    fn sources(&self) -> impl Iterator<Item = (&'a Node, &'a NodeImage)> + use<'a> {
+        let nodes = self.state.nodes().map(|it| &**it);
+        self.reported.image_sources(nodes, &self.container.image)
+    }
 }
 
 /// Returns the version that a user has pulled or tagged on a node to replace the `current` one.
@@ -309,18 +492,28 @@ struct Candidates<'a> {
     tag: &'a ImageRef,
     /// One for each node, the newest last.
     all: Vec<&'a NodeImage>,
+    /// Those of them that don't rest on a worker's word.
+    trusted: Vec<&'a NodeImage>,
 }
 
 impl<'a> Candidates<'a> {
-    fn of(
-        state: &'a State,
-        reported: &'a ReportedState,
-        container: &'a ContainerSpec,
-        service: Option<&Service>,
-    ) -> Candidates<'a> {
-        let tag = &container.image;
-        let sources = reported.image_sources(state.nodes().map(|it| &**it), tag);
-        let mut all: Vec<&NodeImage> = sources.map(|(_, image)| image).collect();
+    fn of(request: &Request<'a>) -> Candidates<'a> {
+        let Request {
+            state,
+            container,
+            service,
+            ..
+        } = *request;
+
+        let mut all = Vec::new();
+        let mut trusted = Vec::new();
+        for (node, image) in request.sources() {
+            all.push(image);
+            if request.is_trusted(node, image) {
+                trusted.push(image);
+            }
+        }
+
         all.retain(|it| {
             container
                 .platform
@@ -347,7 +540,24 @@ impl<'a> Candidates<'a> {
                 is_current,
             )
         });
-        Candidates { tag, all }
+
+        let tag = &container.image;
+        Candidates { tag, all, trusted }
+    }
+
+    fn retain_trusted(&mut self) {
+        self.all.retain(|it| self.trusted.contains(it));
+    }
+
+    /// Returns the digests that the image may have in the registry.
+    fn registry_digests(&self, image: &NodeImage) -> BTreeSet<String> {
+        let (repository, _) = self.tag.repository_and_tag().unwrap_or_default();
+        let digests = image
+            .digests(repository)
+            .chain(image.unconfirmed_digest.as_deref());
+
+        let of_registry = digests.filter(|it| image.is_from_registry(it));
+        of_registry.map(str::to_owned).collect()
     }
 
     /// Where the newest version comes from.
@@ -434,7 +644,14 @@ impl<'a> Candidates<'a> {
                 .flat_map(|it| it.digests(repository))
                 .collect::<BTreeSet<&str>>()
         });
-        let common = digests.reduce(|one, other| &one & &other)?;
+        let mut common = digests.reduce(|one, other| &one & &other)?;
+
+        // A registry's digest that only workers have could not be copied without that registry.
+        common.retain(|digest| {
+            let has_it = |it: &&NodeImage| it.digests(repository).any(|own| own == *digest);
+            let needs_registry = newest.values().all(|it| it.is_from_registry(digest));
+            !needs_registry || Some(*digest) == current || self.trusted.iter().any(has_it)
+        });
 
         // Another digest than the current one would restart the tasks. The version exists in no
         // registry, so it is the last choice.

@@ -1,8 +1,10 @@
 //! Which version of an image a service gets when its tag has moved.
 
 use crate::image_requests::{commit, node, web};
-use common::image::{NodeImage, ResolveImage, build_digest};
+use common::container::PullPolicy;
+use common::image::{ImageRef, NodeImage, ResolveImage, build_digest};
 use common::node::{Node, NodeKind, NodeSpec, NodeState, Role};
+use common::service::ServiceSpec;
 use common::{IdGen, NodeId, WallTime};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests::image_versions::{
@@ -11,6 +13,7 @@ use manager_core::requests::image_versions::{
 use manager_core::requests::{create_service, update_service};
 use manager_core::state::State;
 use manager_core::state::change::Change;
+use std::sync::Arc;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -127,7 +130,8 @@ fn a_build_for_several_platforms_is_one_version() {
         let pi = node(NodeId(3), "pi", "linux/arm64/v8");
         commit(&mut state, vec![Change::AddNode(Box::new(pi))]);
         let version = find(&state, &reported, &web("app:1"), ResolveImage::Always, None);
-        assert_eq!(found(&version), (&*expected, false));
+        // Without a common digest, only the worker says what the tag means on its platform.
+        assert_eq!(found(&version), (&*expected, has_warning));
         assert_eq!(version.choose(&[].into()).1.is_some(), has_warning);
     }
 }
@@ -373,4 +377,64 @@ fn the_digest_of_the_registry_is_no_newer_version() {
         deploy(&["01"], &[&stored], &["d1", "d1"]),
         ("01".into(), false)
     );
+}
+
+/// The worker has its own image under a tag, and the manager has none. The registry has `d1` for
+/// the tag, and also the older `d0`. Returns the chosen digest, and whether there is a warning.
+fn deploy_beside_worker(
+    state: &State,
+    spec: &ServiceSpec,
+    on_worker: NodeImage,
+    is_registry_up: bool,
+) -> (String, bool) {
+    let reported = reports(vec![on_worker], Vec::new());
+    let version = find(state, &reported, spec, ResolveImage::Missing, Some(B));
+
+    let answer = |image: &ImageRef| match image.digest().unwrap_or("sha256:d1") {
+        _ if !is_registry_up => RegistryAnswer::Failed {
+            reason: "no route".to_owned(),
+        },
+        digest @ ("sha256:d0" | "sha256:d1") => RegistryAnswer::Found {
+            digest: digest.to_owned(),
+        },
+        _ => RegistryAnswer::NotFound,
+    };
+    let lookups = version.lookups().into_iter();
+    let answers = lookups.map(|it| (it.clone(), answer(it))).collect();
+
+    let (image, warning) = version.choose(&answers);
+    let digest = image.digest().unwrap_or_default();
+    (digest.replace("sha256:", ""), warning.is_some())
+}
+
+#[test]
+fn a_worker_s_tag_does_not_decide_what_a_registry_s_image_means() {
+    let built = image("me/app:1", "sha256:66", 9);
+    let with_false_digest = image("me/app:1 me/app@sha256:d6", "sha256:66", 9);
+    let spec = web("me/app:1");
+
+    let new = |image: &NodeImage| deploy_beside_worker(&nodes(), &spec, image.clone(), true);
+    assert_eq!(new(&built), ("d1".into(), true));
+    assert_eq!(new(&with_false_digest).0, "d1");
+    assert_eq!(new(&pulled(0)), ("d0".into(), false), "no upgrade");
+
+    let mut state = nodes();
+    let created = create_service(&state, web("me/app:1@sha256:d0"), &mut IdGen::from_seed(1));
+    commit(&mut state, created.expect("it is valid").changes);
+    let running = deploy_beside_worker(&state, &spec, built, true);
+    assert_eq!(running, ("d0".into(), true));
+}
+
+#[test]
+fn without_a_registry_a_worker_s_image_counts_unless_the_service_always_pulls() {
+    let mut spec = web("me/app:1");
+    let offline = deploy_beside_worker(&nodes(), &spec, pulled(1), false);
+    assert_eq!(
+        offline.0, "01",
+        "the version needs no registry to be copied"
+    );
+
+    Arc::make_mut(&mut spec.task).container.pull_policy = PullPolicy::Always;
+    let offline = deploy_beside_worker(&nodes(), &spec, pulled(1), false);
+    assert_eq!(offline, (String::new(), true));
 }

@@ -92,6 +92,7 @@ pub(crate) fn deploy(spec: StackSpec, git: Option<GitDeployment>) -> Command {
     let stack = Box::new(StackRequest {
         spec,
         resolve_image: ResolveImage::Never,
+        built_images: Vec::new(),
         git,
     });
     Command::DeployStack { stack }

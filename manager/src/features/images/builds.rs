@@ -12,10 +12,11 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::BoxStream;
 use manager_core::features::builders::{self, BuildTarget, Builder, Builders};
-use manager_core::requests::image_versions;
+use manager_core::requests::image_versions::{self, ImageVersion, RegistryAnswers};
 use proto::v1::build_image_response::Of as Output;
 use proto::v1::{self, frame, open_stream::Request};
 use runtime::supervisor::OnFailure;
+use std::collections::BTreeSet;
 use std::future::pending;
 use tokio::sync::mpsc;
 
@@ -171,26 +172,42 @@ impl Build {
             return self.with_login(&given);
         }
 
-        if let Some(image) = self.base_image_in_cluster(given.clone(), builder).await {
-            return v1::BaseImage {
-                reference: image.to_string(),
-                login: None,
-            };
+        let Some(version) = self.base_image_in_cluster(given.clone(), builder).await else {
+            return self.with_login(&given);
+        };
+
+        let mut answers = RegistryAnswers::new();
+        for image in BTreeSet::from_iter(version.lookups()) {
+            let answer = versions::ask_registry(&self.cluster, image).await;
+            answers.insert(image.clone(), answer);
         }
 
-        // With the registry's digest, copies of the image do not look like local builds.
-        let answer = versions::ask_registry(&self.cluster, &given).await;
-        let pinned = answer.digest().and_then(|it| given.with_digest(it));
-        self.with_login(&pinned.unwrap_or(given))
+        let (image, warning) = version.choose(&answers);
+        if let Some(warning) = warning.filter(|_| image.digest().is_some()) {
+            self.warn(warning).await;
+        }
+
+        // A builder gets a login only for an image that the registry has.
+        if answers.values().any(|it| it.digest().is_some()) || image.digest().is_none() {
+            return self.with_login(&image);
+        }
+        v1::BaseImage {
+            reference: image.to_string(),
+            login: None,
+        }
     }
 
-    async fn base_image_in_cluster(&self, image: ImageRef, builder: &Builder) -> Option<ImageRef> {
-        let platform = builder.platform.clone();
+    async fn base_image_in_cluster(
+        &self,
+        image: ImageRef,
+        builder: &Builder,
+    ) -> Option<ImageVersion> {
+        let Builder { node, platform, .. } = builder.clone();
 
         let query = self.leader.query(move |leader| {
-            image_versions::base_image(leader.state(), leader.reported(), &image, &platform)
+            image_versions::base_image(leader.state(), leader.reported(), &image, &platform, node)
         });
-        query.await.ok()?
+        query.await.ok()
     }
 
     fn with_login(&self, image: &ImageRef) -> v1::BaseImage {

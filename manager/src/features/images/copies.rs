@@ -3,6 +3,7 @@
 
 use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
+use crate::features::registries;
 use manager_core::features::spare_copies::ImageCopy;
 use proto::v1;
 use proto::v1::open_stream::Request;
@@ -21,6 +22,7 @@ async fn request(cluster: &ClusterHandle, copy: &ImageCopy) -> StreamResult<()> 
         reference: copy.image.as_given().to_owned(),
         platform: Some(v1::Platform::from(&copy.platform)),
         never_pull: true,
+        login: login_to_confirm(cluster, copy.clone()).await,
         ..Default::default()
     });
 
@@ -28,4 +30,16 @@ async fn request(cluster: &ClusterHandle, copy: &ImageCopy) -> StreamResult<()> 
         None => Ok(()),
         Some(_) => Err(NodeStreamError::Unexpected),
     }
+}
+
+/// The node has no task with this image, so it couldn't ask for the login by itself.
+async fn login_to_confirm(cluster: &ClusterHandle, copy: ImageCopy) -> Option<v1::SealedLogin> {
+    let login = registries::for_image(&cluster.state(), &copy.image)?;
+
+    let leader = cluster.leader()?;
+    let query = leader.query(move |leader| {
+        let sources = leader.image_sources(copy.node, &copy.image, Some(&copy.platform));
+        leader.needs_confirmation(&copy.image, &sources)
+    });
+    query.await.ok()?.then_some(login)
 }

@@ -122,6 +122,7 @@ struct Sources {
     peers: Vec<v1::ImagePeer>,
     /// Whether a node should pull the image, because no source has the best one.
     needs_pull: bool,
+    needs_confirmation: bool,
 }
 
 impl Search {
@@ -170,6 +171,7 @@ impl Search {
         let location = v1::ImageLocation {
             pull: may_pull,
             sources: sources.peers,
+            needs_confirmation: sources.needs_confirmation,
             login: None,
             refusal: refusal.unwrap_or_default(),
         };
@@ -224,12 +226,15 @@ impl Search {
             let needs_pull =
                 found.is_empty() || may_pull && Leader::prefers_pull(&found, &pulled_platform);
 
+            let needs_confirmation = leader.needs_confirmation(&image, &found);
+
             let peers = found
                 .into_iter()
-                .map(|(source, stored)| peer(source, stored, &image));
+                .map(|(source, stored)| peer(source, stored));
             Sources {
                 peers: peers.collect(),
                 needs_pull,
+                needs_confirmation,
             }
         });
         query.await
@@ -251,20 +256,14 @@ impl Drop for Turn<'_> {
     }
 }
 
-fn peer(source: &Node, stored: &NodeImage, wanted: &ImageRef) -> v1::ImagePeer {
+fn peer(source: &Node, stored: &NodeImage) -> v1::ImagePeer {
     let mut address = source.address;
     address.set_port(ports::TRANSFER);
-
-    // A tag may move at any time.
-    let version = match wanted.digest() {
-        Some(_) => stored.version.clone(),
-        None => String::new(),
-    };
 
     v1::ImagePeer {
         node: source.id.0,
         name: source.name.to_string(),
         address: address.to_string(),
-        version,
+        version: stored.version.clone(),
     }
 }

@@ -170,6 +170,10 @@ pub(super) const STATES: &[(&str, &str)] = &[
         "volumes a data#1; plan; remove db; settle; volumes a data#2:empty; plan",
     ),
     ("a proxy is full", "SITE; a proxy-full"),
+    (
+        "strangers provoke errors",
+        "SITE; strangers-provoke-errors db",
+    ),
     ("all requests fail", "SITE; answers db 502"),
     (
         "the visitors have given up",

@@ -21,6 +21,7 @@
 //! a paused db        a user runs `docker pause` for the tasks of the service
 //! a proxy-full       the node reports that its proxy has no room for requests
 //! answers db 502     a proxy has answered five requests with this status
+//! strangers-provoke-errors db    five requests from the internet have reached it, and got 500
 //! b has-quorum       the node answers as the manager of its own cluster
 //! delivery-fails     the receiver does not accept an alert
 //! x-standby db data  the spec of the service asks for a standby of the volume

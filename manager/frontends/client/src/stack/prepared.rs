@@ -54,6 +54,7 @@ pub enum Purpose {
 pub struct PreparedStack {
     client: Client,
     spec: StackSpec,
+    built_images: Vec<ImageRef>,
     remarks: Vec<PathRemark>,
     options: DeployOptions,
 }
@@ -140,9 +141,15 @@ impl Client {
             file,
         };
 
+        let built = loaded
+            .project
+            .services
+            .values()
+            .filter(|it| it.build.is_some());
         Ok(PreparedStack {
             client: self.clone(),
             spec,
+            built_images: built.map(|it| it.task.container.image.clone()).collect(),
             remarks: specs.remarks,
             options,
         })
@@ -298,6 +305,7 @@ impl PreparedStack {
         Box::new(StackRequest {
             spec: self.spec.clone(),
             resolve_image: self.options.resolve_image,
+            built_images: self.built_images.clone(),
             git: self.options.git.clone(),
         })
     }
