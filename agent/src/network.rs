@@ -107,7 +107,6 @@ pub(crate) fn start(
         map: networks.map.subscribe(),
         observations: peers.observations(),
         is_leaving: networks.is_leaving.subscribe(),
-        are_keys_outdated: networks.are_keys_outdated.subscribe(),
         proxy_health: networks.proxy_health.subscribe(),
         held: networks.floating_addresses.clone(),
         conflicts: networks.address_conflicts.clone(),

@@ -7,10 +7,6 @@
 //!
 //! The node's assignments may be old: its data can have failed over while it had no power. So it
 //! asks the other nodes for their tasks, and gives way if one has a newer task in the same slot.
-//!
-//! A node may also have missed a theft, after which the cluster has replaced its CA. Then no other
-//! node answers its questions, so it restarts no task with data. And the thief has the keys and
-//! passwords of its sites, so it serves none.
 
 use crate::lease::{BootTime, LeaseStatus};
 use crate::task_machine::{ContainerStatus, EndReason};
@@ -43,17 +39,6 @@ pub struct OfflineRestarts {
     /// It is `None` while a leader answers.
     without_leader_since: Option<BootTime>,
     attempts: BTreeMap<TaskId, Attempts>,
-    keys: Keys,
-}
-
-/// What the node knows about the keys that it has from the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Keys {
-    Current,
-    /// One of its managers has another CA. That means nothing if the node still finds a leader.
-    InDoubt,
-    /// It has found no leader since. The agent keeps this on its disk.
-    Outdated,
 }
 
 /// Why only a manager can start a task again.
@@ -63,8 +48,6 @@ pub enum Obstacle {
     NeedsLease,
     #[error("it has `failover: auto`, so a manager must confirm that no standby has taken over")]
     MayHaveFailedOver,
-    #[error("its data may have moved, and this node has old keys, so it cannot ask the others")]
-    OutdatedKeys,
     #[error("its restart policy does not allow a restart")]
     Policy,
     #[error("its container was removed, or has never run")]
@@ -90,23 +73,6 @@ impl OfflineRestarts {
             tasks: stored.into_iter().map(|it| (it.task, it)).collect(),
             without_leader_since: Some(now),
             attempts: BTreeMap::new(),
-            keys: Keys::Current,
-        }
-    }
-
-    /// Call this if the keys were outdated before the agent was restarted.
-    pub fn mark_keys_outdated(&mut self) {
-        self.keys = Keys::Outdated;
-    }
-
-    /// Whether the cluster has replaced its keys without this node. Only a leader ends that.
-    pub fn are_keys_outdated(&self) -> bool {
-        self.keys == Keys::Outdated
-    }
-
-    pub fn manager_has_other_ca(&mut self) {
-        if self.keys == Keys::Current {
-            self.keys = Keys::InDoubt;
         }
     }
 
@@ -146,7 +112,6 @@ impl OfflineRestarts {
     pub fn leader_answered(&mut self) {
         self.without_leader_since = None;
         self.attempts.clear();
-        self.keys = Keys::Current;
     }
 
     pub fn session_lost(&mut self, now: BootTime) {
@@ -189,10 +154,6 @@ impl OfflineRestarts {
     /// Returns the inputs for the worker that are due. Call this about twice a second while there
     /// is no leader.
     pub fn poll(&mut self, worker: &Worker, now: BootTime) -> Vec<Input> {
-        if self.keys == Keys::InDoubt && self.offline_for(now).is_some() {
-            self.keys = Keys::Outdated;
-        }
-
         let mut inputs = Vec::new();
         if self.offline_for(now).is_none_or(|it| it < RESTART_AFTER) {
             return inputs;
@@ -229,10 +190,6 @@ impl OfflineRestarts {
                 continue;
             }
 
-            if self.keys == Keys::Outdated && writes_data(assignment) {
-                continue;
-            }
-
             // A sidecar would stay in the network of the previous run, so it restarts too.
             let sidecars = running_sidecars(worker, assignment);
             if sidecars.is_empty() {
@@ -253,9 +210,6 @@ impl OfflineRestarts {
         }
         if lacks_lease(worker, assignment) {
             return Some(Obstacle::MayHaveFailedOver);
-        }
-        if self.are_keys_outdated() && writes_data(assignment) {
-            return Some(Obstacle::OutdatedKeys);
         }
         if worker.is_listed() && worker.container(assignment.task).is_none() {
             return Some(Obstacle::NoContainer);

@@ -73,11 +73,7 @@ impl Offline {
 
         let store = Store::new(config);
         let tasks = store.load_tasks();
-        let mut restarts = OfflineRestarts::new(tasks.assignments.clone(), host::boot_time());
-        if tasks.are_keys_outdated {
-            restarts.mark_keys_outdated();
-            networks.set_keys_outdated(true);
-        }
+        let restarts = OfflineRestarts::new(tasks.assignments.clone(), host::boot_time());
 
         let snapshot = watch::Sender::new(Snapshot {
             tasks,
@@ -121,10 +117,8 @@ impl Offline {
 
     /// Returns the assignments that stop tasks, if the refusal calls for that.
     pub(super) fn refused(&mut self, worker: &Worker, refusal: Refusal) -> Option<AssignmentSet> {
-        match refusal.cause {
-            RefusalCause::Disowned => return self.disown(worker, refusal.reason),
-            RefusalCause::OtherCa => self.restarts.manager_has_other_ca(),
-            RefusalCause::Other => {}
+        if refusal.cause == RefusalCause::Disowned {
+            return self.disown(worker, refusal.reason);
         }
 
         self.refusal.get_or_insert(refusal.reason);
@@ -139,17 +133,6 @@ impl Offline {
 
         self.status.send_replace(None);
         self.networks.set_offline(false);
-        self.publish_key_state();
-    }
-
-    /// Passes on whether the keys are outdated: to the proxy, and to the disk for the next boot.
-    fn publish_key_state(&self) {
-        let are_outdated = self.restarts.are_keys_outdated();
-
-        self.networks.set_keys_outdated(are_outdated);
-        self.snapshot.send_if_modified(|it| {
-            std::mem::replace(&mut it.tasks.are_keys_outdated, are_outdated) != are_outdated
-        });
     }
 
     /// Undoes what was started from the disk, because another card is this node. Returns the
@@ -240,7 +223,6 @@ impl Offline {
         let inputs = self.restarts.poll(worker, now);
 
         // This comes before the stored map is loaded, which would start the proxy.
-        self.publish_key_state();
 
         let was_offline = self.status.borrow().is_some();
         if !was_offline {
@@ -253,7 +235,6 @@ impl Offline {
         self.status.send_replace(Some(v1::OfflineStatus {
             duration_millis: common::time::millis(offline_for),
             refusal: self.refusal.clone(),
-            are_keys_outdated: self.restarts.are_keys_outdated(),
             is_disowned: false,
             tasks: self
                 .restarts

@@ -92,8 +92,6 @@ pub(crate) struct Refusal {
 pub(crate) enum RefusalCause {
     /// Another card is this node: this one is a clone, or its certificate was replaced.
     Disowned,
-    /// The manager has a CA that this node does not know, as after a theft that it has missed.
-    OtherCa,
     Other,
 }
 
@@ -396,8 +394,8 @@ impl Session {
         tokio::time::timeout(limit, open).await.map_err(no_answer)?
     }
 
-    /// If one of this node's managers has another CA, the node may have missed a rotation. Any
-    /// other machine proves nothing: a search also finds removed managers, which have the old CA.
+    /// If one of this node's managers has another CA, the node may have missed a rotation, and its
+    /// status says so. It must not act on that, because anyone can present a certificate.
     fn not_connected(&self, manager: &str, error: &ConnectError) -> SessionEnd {
         let reason = error.to_string();
         let is_known = self.membership.managers.iter().any(|it| it == manager);
@@ -405,7 +403,7 @@ impl Session {
             return SessionEnd::Failed(reason);
         }
 
-        let cause = RefusalCause::OtherCa;
+        let cause = RefusalCause::Other;
         SessionEnd::Refused(Refusal { cause, reason })
     }
 

@@ -32,7 +32,6 @@ pub(super) struct FloatingAddresses {
     pub(super) map: watch::Receiver<NetworkMap>,
     pub(super) observations: watch::Receiver<Arc<PeerObservations>>,
     pub(super) is_leaving: watch::Receiver<bool>,
-    pub(super) are_keys_outdated: watch::Receiver<bool>,
     pub(super) proxy_health: watch::Receiver<ProxyHealth>,
     pub(super) held: watch::Sender<BTreeSet<Ipv4Addr>>,
     pub(super) conflicts: watch::Sender<BTreeSet<Ipv4Addr>>,
@@ -129,7 +128,6 @@ impl FloatingAddresses {
                 Ok(()) = self.map.changed() => {}
                 Ok(()) = self.observations.changed() => {}
                 Ok(()) = self.is_leaving.changed() => {}
-                Ok(()) = self.are_keys_outdated.changed() => {}
                 Ok(()) = self.proxy_health.changed() => {}
                 (index, heard) = next_heard(&participants) => {
                     self.receive(&mut participants[index], heard).await;
@@ -222,10 +220,7 @@ impl FloatingAddresses {
     }
 
     fn candidates(&self, participant: &Participant) -> Vec<u16> {
-        if participant.link.is_none()
-            || *self.is_leaving.borrow()
-            || *self.are_keys_outdated.borrow()
-        {
+        if participant.link.is_none() || *self.is_leaving.borrow() {
             return Vec::new();
         }
         let map = self.map.borrow();

@@ -78,9 +78,6 @@ pub(crate) struct Networks {
     pub(crate) address_conflicts: watch::Sender<BTreeSet<Ipv4Addr>>,
     /// The node leaves the cluster or shuts down, so it gives its floating addresses away.
     pub(super) is_leaving: watch::Sender<bool>,
-    /// The managers have replaced their keys without this node, so a thief may have those of its
-    /// sites, and their passwords. It then runs no proxy, and holds no floating address.
-    pub(super) are_keys_outdated: watch::Sender<bool>,
     pub(crate) proxy_health: watch::Sender<ProxyHealth>,
     /// The last report of the proxy.
     pub(crate) traffic: watch::Sender<TrafficReport>,
@@ -130,7 +127,6 @@ impl Networks {
             floating_addresses: watch::Sender::default(),
             address_conflicts: watch::Sender::default(),
             is_leaving: watch::Sender::default(),
-            are_keys_outdated: watch::Sender::default(),
             proxy_health: watch::Sender::default(),
             traffic: watch::Sender::default(),
             keys,
@@ -172,13 +168,6 @@ impl Networks {
 
     pub(crate) fn set_offline(&self, is_offline: bool) {
         send_if_new(&self.is_offline, is_offline);
-    }
-
-    pub(crate) fn set_keys_outdated(&self, are_outdated: bool) {
-        if are_outdated && !*self.are_keys_outdated.borrow() {
-            tracing::warn!("the managers have other keys, so this node stops serving domains");
-        }
-        send_if_new(&self.are_keys_outdated, are_outdated);
     }
 
     pub(crate) fn watch_map(&self) -> watch::Receiver<NetworkMap> {

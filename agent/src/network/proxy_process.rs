@@ -61,7 +61,6 @@ pub(super) struct ProxyProcess {
     /// The proxy's ports that other programs use.
     pub(super) foreign_ports: watch::Receiver<BTreeSet<(Protocol, u16)>>,
     health: watch::Receiver<ProxyHealth>,
-    are_keys_outdated: watch::Receiver<bool>,
 }
 
 struct Supervisor {
@@ -135,14 +134,11 @@ impl ProxyProcess {
             wanted,
             foreign_ports,
             health: networks.proxy_health.subscribe(),
-            are_keys_outdated: networks.are_keys_outdated.subscribe(),
         }
     }
 
     pub(super) fn is_working(&self) -> bool {
-        *self.health.borrow() == ProxyHealth::Fine
-            && self.foreign_ports.borrow().is_empty()
-            && !*self.are_keys_outdated.borrow()
+        *self.health.borrow() == ProxyHealth::Fine && self.foreign_ports.borrow().is_empty()
     }
 
     /// Waits until anything changes that [`ProxyProcess::is_working`] depends on.
@@ -150,18 +146,12 @@ impl ProxyProcess {
         tokio::select! {
             Ok(()) = self.foreign_ports.changed() => {}
             Ok(()) = self.health.changed() => {}
-            Ok(()) = self.are_keys_outdated.changed() => {}
             else => std::future::pending().await,
         }
     }
 
     pub(super) fn publish(&self, view: &LocalView) {
-        let wanted = if *self.are_keys_outdated.borrow() {
-            Wanted::NoProxy
-        } else {
-            Wanted::of(view)
-        };
-        send_if_new(&self.wanted, wanted);
+        send_if_new(&self.wanted, Wanted::of(view));
     }
 }
 

@@ -30,8 +30,6 @@ pub struct OfflineStatus {
     pub tasks: Vec<OfflineTask>,
     /// Why a manager has refused this node in that time, with the remedy.
     pub refusal: Option<String>,
-    /// The cluster has replaced its keys without this node.
-    pub are_keys_outdated: bool,
     /// A manager says that another card is this node: this one is a clone or an old image.
     pub is_disowned: bool,
 }

@@ -1,7 +1,7 @@
 //! A thief has a running board, and gets nothing new after `skep node rm --stolen`.
 
 use crate::backups::{in_volume, start_sftp_server};
-use tests::cluster::{WAIT_LIMIT, boot, containers, form, skep, status, token};
+use tests::cluster::{WAIT_LIMIT, boot, form, skep, status, token};
 use tests::domains::visit;
 use tests::hosts::{Daemon, Host, Lab, Output, Signal};
 
@@ -206,50 +206,22 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
+fn a_node_that_has_missed_the_new_keys_says_so_and_can_rejoin() {
     let lab = primary("missed-keys", 1);
     let [manager, absent] = [1, 2].map(|it| lab.host(it));
-
-    // The proxy and the address of the worker will outlive its daemon.
-    let address = manager.address_beside(50);
-    skep(&lab, "node update -d --yes --availability drain rasp1").ok();
-    skep(&lab, "service create -q --name idle box:1 http 80").ok();
-    skep(&lab, &format!("address add {address}")).ok();
-    lab.wait_for("the worker holds it", WAIT_LIMIT, || {
-        absent.holds_address(&address)
-    });
-    skep(&lab, "node update --availability active rasp1").ok();
 
     absent.kill_daemon(Signal::SIGKILL);
     lab.wait_for("it is down", WAIT_LIMIT, || {
         status(manager, "rasp2") == "Down"
     });
     skep(&lab, "ca --rotate --stolen --yes").ok();
+    assert!(skep(&lab, "status").stdout.contains("must rejoin"));
 
     absent.start_daemon(Daemon::Full);
     lab.wait_for("its own status has the remedy", 2 * WAIT_LIMIT, || {
         absent.skep(&["status"]).stdout.contains("--manager-token")
     });
-    lab.wait_for("the stolen keys are out of use", WAIT_LIMIT, || {
-        let has_proxy = absent.shell("ss -Hltn sport 443 | grep -q .").is_ok();
-        !has_proxy && !absent.holds_address(&address) && manager.holds_address(&address)
-    });
 
-    // After a reboot, it remembers that, even if no manager answers.
-    manager.kill_daemon(Signal::SIGKILL);
-    lab.power_off(2);
-    lab.power_on(2);
-    lab.wait_for("it has restarted its task", 2 * WAIT_LIMIT, || {
-        !containers(absent, "idle").is_empty()
-    });
-    let status_as_json = absent.skep(&["status", "--format", "json"]).stdout;
-    assert!(status_as_json.contains(r#""KeysOutdated":true"#));
-    assert_eq!(absent.shell("ss -Hltn sport 443").ok(), "");
-
-    manager.start_daemon(Daemon::Full);
-    lab.wait_for("the manager is back", WAIT_LIMIT, || {
-        status(manager, "rasp1") == "Ready"
-    });
     let token = token(manager, "manager");
     absent
         .skep(&["rejoin", "--manager-token", &token, manager.address()])
@@ -259,27 +231,25 @@ fn a_node_that_has_missed_the_new_keys_serves_no_site_until_it_rejoins() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
-fn the_old_keys_of_a_removed_manager_do_not_stop_an_honest_node() {
-    let lab = boot("old-keys", 3);
-    form(&lab, 3);
-    let [owner, thief, honest] = [1, 2, 3].map(|it| lab.host(it));
-    owner.write_file("/root/wiki.yml", WIKI.replace("rasp1", "rasp3").as_bytes());
+fn a_stranger_at_the_address_of_a_dead_manager_stops_no_site() {
+    let lab = boot("impostor", 2);
+    form(&lab, 1);
+    let [manager, worker] = [1, 2].map(|it| lab.host(it));
+    manager.write_file("/root/wiki.yml", WIKI.replace("rasp1", "rasp2").as_bytes());
     skep(&lab, "stack deploy -q -c /root/wiki.yml wiki").ok();
+    wait_for_site(&lab, worker);
 
-    thief.kill_daemon(Signal::SIGKILL);
-    lab.wait_for("only the stolen node is down", WAIT_LIMIT, || {
-        ["rasp1", "rasp2", "rasp3"].map(|it| status(owner, it)) == ["Ready", "Down", "Ready"]
-    });
-    skep(&lab, "node rm --stolen --yes rasp2").ok();
-    wait_for_site(&lab, honest);
+    manager.kill_daemon(Signal::SIGKILL);
+    let impostor = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+        -keyout any.key -out any.pem -subj /CN=any
+        exec openssl s_server -www -accept 7373 -cert any.pem -key any.key";
+    manager.start_script("impostor", impostor);
 
-    // In this time, the node has searched the network for managers several times.
-    thief.start_daemon(Daemon::Full);
-    owner.kill_daemon(Signal::SIGKILL);
-    lab.wait_for("it has had no leader for 25 s", 3 * WAIT_LIMIT, || {
-        let printed = honest.skep(&["status", "--format", "json"]).stdout;
+    lab.wait_for("the worker has met it", 2 * WAIT_LIMIT, || {
+        let printed = worker.skep(&["status", "--format", "json"]).stdout;
         let status: serde_json::Value = serde_json::from_str(&printed).unwrap_or_default();
-        status["Offline"]["Seconds"].as_u64() >= Some(25)
+        let offline = &status["Offline"];
+        offline["Refusal"].is_string() && offline["Seconds"].as_u64() >= Some(10)
     });
-    visit(&lab, honest, "https://wiki.local", "").ok();
+    visit(&lab, worker, "https://wiki.local", "").ok();
 }

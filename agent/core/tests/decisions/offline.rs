@@ -297,24 +297,3 @@ fn a_replacement_waits_until_a_restarted_task_has_stopped() {
     let stopped = finished(old, Outcome::Stopped(Ok(())));
     assert!(starts(node.worker.handle(stopped)));
 }
-
-#[test]
-fn a_node_with_outdated_keys_restarts_no_task_with_data() {
-    let mut node = Node::boot(vec![database(), task(2, |_| {})]);
-    node.restarts.manager_has_other_ca();
-
-    assert_eq!(node.run_for(100), "restart 2 at 10");
-    assert!(node.restarts.are_keys_outdated());
-}
-
-#[test]
-fn one_manager_with_another_ca_means_nothing_if_a_leader_answers() {
-    let mut node = Node::boot(vec![database()]);
-    node.restarts.manager_has_other_ca();
-    node.run_for(2);
-    assert!(!node.restarts.are_keys_outdated());
-
-    node.restarts.leader_answered();
-    node.restarts.session_lost(BootTime(0));
-    assert_eq!(node.run_for(100), "restart 1 at 10");
-}

@@ -55,8 +55,6 @@ pub struct Tasks {
     /// The paths of mounts may have a placeholder for it.
     pub(super) node_name: String,
     pub assignments: Vec<Assignment>,
-    /// The cluster has replaced its keys without this node.
-    pub(super) are_keys_outdated: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -28,9 +28,6 @@ const STANDBYS_LIMIT: Duration = Duration::from_secs(20);
 
 const HAS_LEADER: &str = "The cluster has a leader, so its nodes stay as they are. `skep node update` \
     changes their settings.";
-const OUTDATED_KEYS: &str = "the cluster has replaced its keys without this node, as after a \
-    theft. This would begin a second cluster with old data, which accepts the stolen node: use \
-    `skep rejoin` instead. If all others are lost, run `skep node rm --stolen` right afterwards";
 
 #[derive(Debug, Args)]
 pub(super) struct Recover {
@@ -180,16 +177,8 @@ async fn check_alone(client: &Client) -> Result<OfflineStatus, CliError> {
 }
 
 fn signs_of_running_cluster(offline: OfflineStatus) -> Vec<String> {
-    let mut signs = Vec::new();
-    if let Some(refusal) = offline.refusal {
-        signs.push(format!(
-            "a manager has answered, so the cluster may still run: {refusal}"
-        ));
-    }
-    if offline.are_keys_outdated {
-        signs.push(OUTDATED_KEYS.to_owned());
-    }
-    signs
+    let sign = |refusal| format!("a manager has answered, so the cluster may still run: {refusal}");
+    offline.refusal.into_iter().map(sign).collect()
 }
 
 fn risks(other_managers: &[String]) -> Vec<String> {

@@ -24,7 +24,7 @@ pub(crate) fn page(
             as_text(status, columns) + &table.unwrap_or_default()
         }
         // The usual advice is `skep recover`, which would begin a second cluster.
-        (Format::Table, Some(offline)) if offline.are_keys_outdated || offline.is_disowned => {
+        (Format::Table, Some(offline)) if offline.is_disowned => {
             offline_page(offline, format, columns)
         }
         (Format::Table, Some(offline)) => {
@@ -59,15 +59,6 @@ pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
     }
 
     let time = display_duration(Duration::from_secs(offline.duration.as_secs()));
-    if offline.are_keys_outdated {
-        return format!(
-            "This node has had no leader for at least {time}, and has seen that its managers have \
-             another CA. Its keys may be stolen, so it serves no domains, holds no floating \
-             address, and restarts no task with data. If the manager has a new card, run `skep \
-             restore` there. Otherwise run `skep rejoin --manager-token TOKEN MANAGER` here."
-        );
-    }
-
     format!(
         "This node has had no leader for at least {time}. It restarts its own tasks, but nothing \
          can be deployed or moved until a majority of the managers is back. Standbys may not sync."
@@ -105,7 +96,6 @@ fn offline_as_json(offline: &OfflineStatus) -> Value {
     json!({
         "Seconds": offline.duration.as_secs(),
         "Refusal": offline.refusal,
-        "KeysOutdated": offline.are_keys_outdated,
         "Disowned": offline.is_disowned,
         "Tasks": offline.tasks.iter().map(task).collect::<Vec<_>>(),
     })
