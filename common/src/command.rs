@@ -227,9 +227,6 @@ pub enum Command {
         nodes: Vec<String>,
         force: bool,
     },
-    FinishTheftSteps {
-        numbers: BTreeSet<u32>,
-    },
     RotateJoinToken {
         role: Role,
     },
@@ -331,6 +328,10 @@ pub enum Reply {
         node: NodeId,
         /// The services whose tasks move to other nodes.
         services: Vec<ServiceId>,
+    },
+    TheftReported {
+        /// What only the owner can change, each with how to do it.
+        steps: Vec<String>,
     },
 }
 

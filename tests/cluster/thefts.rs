@@ -169,9 +169,11 @@ async fn wait_for_new_keys(cluster: &mut Cluster) {
 }
 
 async fn must_rejoin(cluster: &Cluster) -> bool {
-    let status = control(cluster).await.get_theft_status(v1::Empty {}).await;
-    let steps = status.expect("there is a leader").into_inner().steps;
-    steps.iter().any(|it| it.what == "node n6 must rejoin")
+    let status = control(cluster).await.list_problems(v1::Empty {}).await;
+    let problems = status.expect("there is a leader").into_inner().problems;
+    problems
+        .iter()
+        .any(|it| it.summary.starts_with("node n6 has missed"))
 }
 
 #[tokio::test]

@@ -22,7 +22,6 @@ use crate::state::State;
 use crate::state::alerts::AlertChange;
 use crate::state::change::Change;
 use crate::state::dashboard::DashboardChange;
-use crate::state::thefts::TheftChange;
 use crate::status::ClusterView;
 use common::cluster::alert::Receiver;
 use common::command::{Command, Receipt, Reply, Risks};
@@ -228,10 +227,6 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
         Command::UpdateNode { node, update } => nodes::update(context, node, update)?,
         Command::RemoveNode { node, force } => nodes::remove(context, node, *force)?,
         Command::ReportTheft { nodes, force } => nodes::report_theft(context, nodes, *force)?,
-        Command::FinishTheftSteps { numbers } => {
-            let finish = |number: &u32| Change::Theft(TheftChange::FinishStep(*number));
-            Vec::from_iter(numbers.iter().map(finish)).into()
-        }
         Command::RotateJoinToken { role } => keys::rotate_join_token(context, *role)?,
         Command::RotateCa { is_dry_run: false } => keys::rotate_ca(context)?,
         Command::RotateCa { is_dry_run: true } => {

@@ -438,7 +438,7 @@ impl State {
             self.tables.certificate_serials.remove(&id);
             self.tables.node_keys.remove(&id);
             self.tables.ca_rotation.left_out.remove(&id);
-            self.forget_credentials_of(id);
+            self.forget_former_manager(id);
             self.record_removed_node(&node);
             self.drop_replications_to(id);
             self.release_node_addresses(id);

@@ -52,6 +52,7 @@ oneofs! {
         [Pruned(reply::Pruned { networks })] = [Pruned { networks }] networks;
         [Draining(reply::Draining { node, services })]
             = [Draining { node, services }] node services;
+        [TheftReported(reply::TheftReported { steps })] = [TheftReported { steps }] steps;
     }
 }
 

@@ -188,7 +188,7 @@ fn a_board_was_stolen() {
     lab.power_off(2);
     wait_until_down(&lab, "rasp2");
 
-    Reader::open(&lab, "guides/stolen-board.md").run_through("--done");
+    Reader::open(&lab, "guides/stolen-board.md").run_through("--stolen rasp2");
     shop::assert_has_order(&lab);
 }
 

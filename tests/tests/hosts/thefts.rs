@@ -77,14 +77,14 @@ fn remove_stolen(lab: &Lab) {
     });
 
     let listed = skep(lab, "node rm --stolen --yes rasp2").ok();
-    for expected in ["were replaced", "the secret password", "the old local CA"] {
+    for expected in ["were replaced", "secrets", ": password", "the old local CA"] {
         assert!(listed.contains(expected), "{listed}");
     }
 
     let refusal = skep(lab, "backup run").refused();
     assert!(refusal.contains("on hold"), "{refusal}");
     let problems = skep(lab, "status").stdout;
-    assert!(problems.contains("after a theft"), "{problems}");
+    assert!(problems.contains("backups are on hold"), "{problems}");
     wait_for_site(lab, lab.host(1));
 }
 
@@ -198,10 +198,7 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
     set_up("/root/new /srv/new").ok();
     let refusal = snapshots(owner, "/srv/new", "/root/old").refused();
     assert!(refusal.contains("wrong password"), "{refusal}");
-
-    // The steps: changes, the old backups, the secret, the local CA, and other passwords.
-    let listed = skep(&lab, "node stolen --done 1 2 3 4 5").ok();
-    assert_eq!(listed, "Nothing is left to do.");
+    assert!(!skep(&lab, "status").stdout.contains("on hold"));
 }
 
 #[test]

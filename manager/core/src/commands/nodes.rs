@@ -58,5 +58,9 @@ pub(super) fn report_theft(context: Context<'_>, given: &[String], force: bool) 
     let nodes = Vec::from_iter(given.iter().map(|it| context.node(it)));
     let connected = &context.responding.agents;
 
-    Ok(thefts::report(context.view.state, &nodes, force, connected)?.into())
+    let report = thefts::report(context.view.state, &nodes, force, connected)?;
+    let reply = Reply::TheftReported {
+        steps: report.owner_steps,
+    };
+    Ok(Decision::from(report.proposal).with_reply(reply))
 }

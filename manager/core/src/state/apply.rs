@@ -341,7 +341,6 @@ impl State {
         task.status.since = self.clock();
 
         self.record_placement(&task);
-        self.record_secrets_of(&task);
         Ok(self.save_task(task))
     }
 
@@ -355,7 +354,6 @@ impl State {
         self.check_primaries(&task)?;
         self.assign_addresses(&mut task)?;
         self.record_placement(&task);
-        self.record_secrets_of(&task);
         Ok(self.save_task(task))
     }
 

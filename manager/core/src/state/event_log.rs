@@ -179,9 +179,6 @@ fn of_change(state: &State, change: &Change) -> Option<Entry> {
         Change::RotateCa { .. } => entry(Cluster, "rotate", "ca"),
         Change::Theft(TheftChange::Report { .. }) => entry(Cluster, "report", "theft"),
         Change::Theft(TheftChange::ReplaceKeys { .. }) => entry(Cluster, "rotate", "stolen keys"),
-        Change::Theft(TheftChange::FinishStep(number)) => {
-            entry(Cluster, "update", "theft").with(format!("step {number} is done"))
-        }
         Change::SetUnlockKey { key } => {
             let detail = if key.is_some() { "new key" } else { "off" };
             entry(Cluster, "update", "autolock").with(detail)

@@ -1,7 +1,7 @@
 //! The status of the backups, and what needs attention about them.
 
 use super::diagnosis::use_backup;
-use super::{ClusterView, causes, data, thefts};
+use super::{ClusterView, causes, data};
 use crate::requests::backups::{HELD, HELD_REMEDY};
 use crate::requests::{self, RequestError};
 use crate::state::backups::{BackupFailure, BackupPart, Damage};
@@ -113,7 +113,12 @@ pub(super) fn problems(view: ClusterView<'_>) -> Vec<Problem> {
 
     if backups.are_held() {
         let subject = Subject::Backup("repository".to_owned());
-        let held = Problem::new(ProblemKind::Backup, subject, HELD, thefts::LIST_COMMAND);
+        let held = Problem::new(
+            ProblemKind::Backup,
+            subject,
+            HELD,
+            "skep backup setup --help",
+        );
         problems.push(held.because(HELD_REMEDY.to_owned()));
     } else {
         problems.extend(of_damage(view).or_else(|| of_lost_snapshots(view)));

@@ -7,7 +7,7 @@ use common::status::problem::{Problem, ProblemKind, Subject};
 
 /// Returns a problem for each node that is down, and for which the rotation waits.
 pub(super) fn problems(state: &State) -> Vec<Problem> {
-    // After a theft, the rotation is one of the steps that are left to do, with another remedy.
+    // After a theft, the rotation is a problem of its own, with another fix.
     if state.is_replacing_keys() {
         return Vec::new();
     }

@@ -585,8 +585,10 @@ fn a_site_keeps_a_stolen_key_only_until_it_has_a_new_one() {
     let mut world = World::with_blog();
     world.issue(START);
     let is_listed = |world: &World| {
-        let steps = status::thefts::steps(&world.state);
-        steps.iter().any(|it| it.what == "the key of blog.example")
+        let problems = status::thefts::problems(&world.state);
+        problems
+            .iter()
+            .any(|it| it.summary == "blog.example still uses a stolen key")
     };
 
     let report = TheftChange::Report {

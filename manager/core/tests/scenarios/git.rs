@@ -2,15 +2,16 @@
 
 use crate::world::{World, spec};
 use common::config::Digest;
+use common::node::Role;
 use common::secret::Secret;
 use common::service::Mode;
 use common::stack::StackSpec;
 use common::stack::git::{GitDeployment, GitKeys, GitOrigin, GitSource, RepositoryCheck};
 use common::{IdGen, Name};
 use manager_core::features::git::{Look, Polling};
+use manager_core::requests::thefts;
 use manager_core::requests::{RequestError, git, stacks};
 use manager_core::state::change::Change;
-use manager_core::state::thefts::TheftChange;
 use manager_core::status;
 use std::time::Duration;
 
@@ -166,12 +167,6 @@ fn an_unchanged_repository_causes_no_writes_even_if_it_fails() {
 
 #[test]
 fn the_theft_of_a_manager_lists_the_keys_of_the_repository() {
-    let report = Change::Theft(TheftChange::Report {
-        nodes: Default::default(),
-        offline: Default::default(),
-    });
-    let state = following().state.dry_run(vec![report]).unwrap();
-
-    let steps = status::thefts::steps(&state);
-    assert!(steps.iter().any(|it| it.what.contains("git@nas:blog.git")));
+    let steps = thefts::owner_steps(&following().state, Role::Manager);
+    assert!(steps.iter().any(|it| it.contains("git@nas:blog.git")));
 }

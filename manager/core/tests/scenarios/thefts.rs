@@ -1,29 +1,26 @@
-//! After a theft, the cluster replaces what it can, and lists the rest until it is done.
+//! After a theft, the cluster replaces what it can, and lists the rest for its owner.
 
 use crate::ca_rotation::authority;
-use crate::image_requests::{commit, node, web};
+use crate::image_requests::{commit, node};
 use common::backup::{Backup, BackupRepository, BackupSettingsUpdate, SshAccess};
 use common::cluster::KeyDigest;
 use common::cluster::alert::{Receiver, ReceiverKind};
 use common::command::NodeUpdate;
-use common::config::{ConfigContent, ConfigKind, ConfigObject, ConfigRef, Digest, NewConfig};
-use common::domains::{Auth, Route};
+use common::config::{ConfigContent, Digest, NewConfig};
 use common::image::registry::RegistryLogin;
 use common::node::{DownReason, NodeState, Role};
 use common::secret::Secret;
 use common::status::problem::ProblemKind;
-use common::task::{DesiredState, Placement, Slot, Task, TaskState, TaskStatus};
 use common::{ConfigId, IdGen, Name, NodeId, Stamp, Timestamp, WallTime};
 use manager_core::requests::{self, RequestError, backups, configs, recovery, thefts};
 use manager_core::state::State;
 use manager_core::state::alerts::AlertChange;
 use manager_core::state::backups::{BackupChange, BackupPart, PartResult};
-use manager_core::state::change::{Change, ConfigChange};
+use manager_core::state::change::Change;
 use manager_core::state::domains::{AcmeAccount, DomainChange};
 use manager_core::state::thefts::TheftChange;
 use manager_core::status::{self, ClusterView, Quorum};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The managers `n1` to `n3`, and the workers `n4` and `n5`.
 struct World {
@@ -101,15 +98,20 @@ impl World {
         });
     }
 
-    fn steal(&mut self, number: u64) {
+    /// Returns the steps for the owner.
+    fn steal(&mut self, number: u64) -> String {
         self.switch_off(number);
-        let proposal = thefts::report(&self.state, &[format!("n{number}")], false, &[].into());
-        commit(&mut self.state, proposal.expect("it is down").changes);
+        let report = thefts::report(&self.state, &[format!("n{number}")], false, &[].into());
+        let report = report.expect("it is down");
+
+        commit(&mut self.state, report.proposal.changes);
+        report.owner_steps.join("\n")
     }
 
-    fn steps(&self) -> String {
-        let steps = status::thefts::steps(&self.state).into_iter();
-        steps.map(|it| it.what).collect::<Vec<_>>().join(", ")
+    fn must_rejoin(&self, node: &str) -> bool {
+        let problems = status::thefts::problems(&self.state);
+        let summary = format!("node {node} has missed the new keys, and must rejoin");
+        problems.iter().any(|it| it.summary == summary)
     }
 
     fn has_problem(&self, kind: ProblemKind) -> bool {
@@ -135,41 +137,6 @@ impl World {
         let (id, changes) = configs::create(&self.state, new, &mut self.ids).expect("it is new");
         commit(&mut self.state, changes);
         id
-    }
-
-    /// Lets the node have a task with a new secret, and deletes the task.
-    fn deliver_secret(&mut self, given: &str, number: u64) {
-        let secret = self.create_secret(given, 9);
-        let mut spec = web("web:1");
-        let reference = ConfigRef::of(secret, ConfigKind::Secret, name(given));
-        Arc::make_mut(&mut spec.task).container.config_refs = vec![reference];
-        let created =
-            requests::create_service(&self.state, spec, &mut self.ids).expect("it is new");
-        commit(&mut self.state, created.changes);
-
-        let task = self.ids.task();
-        self.commit(Change::CreateTask(Box::new(Task {
-            id: task,
-            service: created.id,
-            slot: Slot::Replica(1),
-            template: self.state.version(),
-            placement: Placement::Unplaced,
-            desired: DesiredState::Running,
-            status: TaskStatus {
-                state: TaskState::New,
-                since: Stamp::default(),
-                failure: None,
-            },
-            created: Stamp::default(),
-            ran: None,
-            addresses: BTreeMap::new(),
-            network_owner: None,
-        })));
-        self.commit(Change::PlaceTask {
-            task,
-            node: NodeId(number),
-        });
-        self.commit(Change::RemoveTask { task });
     }
 
     fn set_up_backups(&mut self, location: &str, passphrase: &str) -> Result<(), RequestError> {
@@ -202,7 +169,7 @@ impl World {
 
     fn with_credentials() -> World {
         let mut world = World::new();
-        world.deliver_secret("db", 4);
+        world.create_secret("db", 9);
         world.create_secret("dns", 1);
 
         let login = RegistryLogin {
@@ -264,9 +231,9 @@ fn the_new_ca_exists_only_after_all_nodes_have_pinned_the_keys() {
     }
     assert!(!world.state.is_replacing_keys());
 
-    assert!(world.steps().starts_with("node n5 must rejoin"));
+    assert!(world.must_rejoin("n5"));
     world.commit(world.renewal(5, key(55)));
-    assert!(!world.steps().contains("rejoin"));
+    assert!(!world.must_rejoin("n5"));
 }
 
 #[test]
@@ -304,7 +271,7 @@ fn a_recovery_during_the_rotation_finishes_it() {
 
     world.commit(world.renewal(1, key(11)));
     assert_eq!(world.state.keys_to_replace(), Some(Role::Manager));
-    assert!(world.steps().contains("node n4 must rejoin"));
+    assert!(world.must_rejoin("n4"));
 }
 
 #[test]
@@ -341,48 +308,27 @@ fn a_report_keeps_the_guards_of_a_removal_and_the_quorum() {
 }
 
 #[test]
-fn a_worker_exposes_only_the_secrets_that_it_has_had() {
+fn the_owner_is_told_what_the_thief_has_and_the_cluster_replaces_the_rest() {
+    let of_any_node = ["db, dns", "ghcr.io", "old local CA", "Wi-Fi"];
+    let of_manager = ["unlock key", "receiver phone", "skep events"];
+
     let mut world = World::with_credentials();
-    world.steal(4);
+    let steps = world.steal(4);
+    assert!(of_any_node.iter().all(|it| steps.contains(it)), "{steps}");
+    assert!(!of_manager.iter().any(|it| steps.contains(it)), "{steps}");
     world.commit(new_keys(None));
-
-    assert_eq!(
-        world.steps(),
-        "the login to ghcr.io, the secret db, the old local CA, other passwords"
-    );
     assert_eq!(world.state.domains().local_ca, None);
-}
 
-#[test]
-fn a_manager_exposes_everything_until_it_is_changed_or_marked_as_done() {
     let mut world = World::with_credentials();
-    world.steal(3);
+    let steps = world.steal(3);
+    assert!(of_any_node.iter().all(|it| steps.contains(it)), "{steps}");
+    assert!(of_manager.iter().all(|it| steps.contains(it)), "{steps}");
+    assert!(world.has_problem(ProblemKind::Stolen));
 
     world.renew(&[1, 2, 4, 5]);
     world.commit(new_keys(Some("new ")));
     world.renew(&[1, 2, 4, 5].repeat(3));
     assert_eq!(world.state.domains().account, None);
-    for exposed in ["unlock key", "receiver phone", "secret db", "secret dns"] {
-        assert!(world.steps().contains(exposed), "{exposed}");
-    }
-
-    world.commit(Change::SetUnlockKey {
-        key: Some(secret("another")),
-    });
-    assert!(!world.steps().contains("unlock key"));
-
-    for (content, is_listed) in [(1, true), (2, false)] {
-        let removal = configs::remove(&world.state, ConfigKind::Secret, &["dns".to_owned()]);
-        commit(&mut world.state, removal.expect("it is unused"));
-        world.create_secret("dns", content);
-        assert_eq!(world.steps().contains("secret dns"), is_listed);
-    }
-
-    for step in status::thefts::steps(&world.state) {
-        assert!(world.has_problem(ProblemKind::Stolen));
-        let number = step.number.expect("only the owner's steps are left");
-        world.commit(Change::Theft(TheftChange::FinishStep(number)));
-    }
     assert!(!world.has_problem(ProblemKind::Stolen));
 }
 
@@ -450,26 +396,6 @@ fn a_new_repository_needs_a_new_key_for_its_server() {
 }
 
 #[test]
-fn a_new_user_of_a_site_does_not_end_the_step_for_its_passwords() {
-    let mut world = World::new();
-    let users = world.create_secret("users", 1);
-    let mut spec = web("web:1");
-    spec.domains.push(Route {
-        auth: Some(Auth::Basic(name("users"))),
-        .."wiki.local".parse().expect("a route")
-    });
-    let created = requests::create_service(&world.state, spec, &mut world.ids);
-    commit(&mut world.state, created.expect("it is new").changes);
-    world.steal(4);
-
-    let mut edited = ConfigObject::clone(world.state.config(users).expect("it exists"));
-    edited.id = world.ids.config();
-    edited.digest = Digest([2; 32]);
-    world.commit(Change::Config(ConfigChange::Create(Box::new(edited))));
-    assert!(world.steps().contains("secret users"));
-}
-
-#[test]
 fn a_node_without_docker_is_left_out_once_its_agent_is_gone_too() {
     for (connected, must_rejoin) in [(Some(NodeId(5)), false), (None, true)] {
         let mut world = World::new();
@@ -481,32 +407,11 @@ fn a_node_without_docker_is_left_out_once_its_agent_is_gone_too() {
             flaps: 0,
         });
 
-        let proposal = thefts::report(&world.state, &[], false, &connected.into_iter().collect());
+        let report = thefts::report(&world.state, &[], false, &connected.into_iter().collect());
         commit(
             &mut world.state,
-            proposal.expect("all managers run").changes,
+            report.expect("all managers run").proposal.changes,
         );
-        assert_eq!(world.steps().contains("node n5 must rejoin"), must_rejoin);
+        assert_eq!(world.must_rejoin("n5"), must_rejoin);
     }
-}
-
-#[test]
-fn a_node_with_the_stolen_keys_of_sites_is_a_step_until_it_is_back() {
-    let mut world = World::new();
-    let mut spec = web("web:1");
-    spec.domains.push("wiki.local".parse().expect("a route"));
-    let created = requests::create_service(&world.state, spec, &mut world.ids);
-    commit(&mut world.state, created.expect("it is new").changes);
-
-    world.switch_off(5);
-    world.steal(4);
-    assert!(world.steps().contains("on node n5"));
-
-    world.commit(Change::SetNodeState {
-        node: NodeId(5),
-        state: NodeState::Ready,
-        schedulable_at: Timestamp::default(),
-        flaps: 0,
-    });
-    assert!(!world.steps().contains("on node n5"));
 }

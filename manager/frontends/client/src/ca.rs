@@ -15,6 +15,8 @@ pub struct CaStatus {
     pub waiting_for: Vec<String>,
     /// The names of the nodes that are not ready. A rotation waits for them.
     pub nodes_down: Vec<String>,
+    /// Whether the cluster still uses a stolen join token or CA.
+    pub is_replacing_keys: bool,
 }
 
 /// What all nodes must do before a rotation continues.
@@ -45,6 +47,7 @@ impl Client {
             rotation,
             waiting_for: status.waiting_for,
             nodes_down: status.down,
+            is_replacing_keys: status.is_replacing_keys,
         })
     }
 }

@@ -60,7 +60,6 @@ mod recovery;
 mod services;
 pub mod spec_diff;
 pub mod stack;
-mod thefts;
 pub mod views;
 pub mod volume_summary;
 mod volumes;
@@ -84,5 +83,4 @@ pub use membership::{DaemonStatus, Initialized, Invitation, Joined, LeaveReport,
 pub use monitoring::{Events, LoadOf, Measure};
 pub use recovery::{Backup, Recovery, RecoverySource, Rejoin};
 pub use services::RolledBack;
-pub use thefts::{TheftStatus, TheftStep};
 pub use watch::{POLL_INTERVAL, UNAVAILABLE_LIMIT, Watch, WatchStatus, Watched};

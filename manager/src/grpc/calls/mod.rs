@@ -117,8 +117,6 @@ table::calls! {
 
         get_ca(Empty) -> CaStatus
             = ca::status, Users, Leader, OnlyReads;
-        get_theft_status(Empty) -> TheftStatus
-            = thefts::status, Users, Leader, OnlyReads;
         get_unlock_key(Empty) -> UnlockKey
             = autolock::unlock_key, Users, Leader, Privileged;
         get_backup(Empty) -> Backup

@@ -54,5 +54,6 @@ pub(crate) async fn status(call: &Context, _: v1::Empty) -> Reply<v1::CaStatus> 
         step: step.into(),
         waiting_for: waiting_for.map(|it| it.name.to_string()).collect(),
         down: down.map(|it| it.name.to_string()).collect(),
+        is_replacing_keys: state.is_replacing_keys(),
     })
 }

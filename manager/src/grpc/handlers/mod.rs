@@ -28,6 +28,5 @@ pub(super) mod services;
 pub(super) mod stacks;
 pub(super) mod status_stream;
 pub(super) mod task_access;
-pub(super) mod thefts;
 pub(super) mod usage;
 pub(super) mod volumes;

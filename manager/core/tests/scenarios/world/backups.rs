@@ -91,8 +91,9 @@ impl World {
     }
 
     fn report_theft(&mut self, node: &str) {
-        let proposal =
-            thefts::report(&self.state, &[node.to_owned()], false, &[].into()).expect("it is down");
+        let proposal = thefts::report(&self.state, &[node.to_owned()], false, &[].into())
+            .expect("it is down")
+            .proposal;
         self.commit(proposal.changes);
         self.show(&proposal.risks);
     }

@@ -40,7 +40,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
          prune, network create, network rm, network connect, network disconnect, \
          network prune, config create, config rm, secret create, secret rm, login, logout, \
          domain config, domain retry, address add, address rm, \
-         autolock, unlock, ca, alert add, alert rm, doctor, node stolen",
+         autolock, unlock, ca, alert add, alert rm, doctor",
     ),
     (
         "it asks for a further writer, or pauses one",

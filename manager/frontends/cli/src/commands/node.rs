@@ -88,12 +88,6 @@ Examples:
         #[arg(value_name = "NODE", required = true)]
         nodes: Vec<String>,
     },
-    /// List what is left to do after a theft
-    Stolen {
-        /// Mark the steps with these numbers as done
-        #[arg(long, value_name = "NUMBER", num_args = 1..)]
-        done: Vec<u32>,
-    },
 }
 
 #[derive(Debug, Args)]
@@ -166,7 +160,6 @@ pub(super) async fn run(client: &Client, command: NodeCommand) -> Result<(), Cli
         }
         NodeCommand::Promote(given) => set_role(client, given, Role::Manager).await,
         NodeCommand::Demote(given) => set_role(client, given, Role::Worker).await,
-        NodeCommand::Stolen { done } => thefts::list(client, done).await,
         NodeCommand::Rm {
             stolen: true,
             force,

@@ -77,7 +77,6 @@ const GOOD: &[&str] = &[
     "ca --rotate -dy",
     "ca --rotate --stolen",
     "node rm --stolen -y a b",
-    "node stolen --done 1 2",
     "swarm join-token -q worker",
     "node ls -q --filter role=worker --format json",
     "node inspect --pretty self",

@@ -1,15 +1,15 @@
-//! `skep node rm --stolen`, `skep ca --rotate --stolen` and `skep node stolen`.
+//! `skep node rm --stolen` and `skep ca --rotate --stolen`.
 
 use super::confirmation::ConfirmFlag;
 use crate::error::CliError;
-use crate::render::thefts;
 use crate::terminal::out;
 use client::{Client, Force};
-use common::command::{Command, Risks};
+use common::command::{Command, Reply};
+use common::formats::text::wrapped;
 use std::time::Duration;
 
 const POLL_PERIOD: Duration = Duration::from_millis(250);
-/// After this many polls, the command lists the steps anyway. The first says what takes so long.
+/// After this many polls, the command leaves the rest to `skep status`.
 const POLLS_MAX: u32 = 120;
 
 /// No nodes stand for a copy of the cluster state.
@@ -23,30 +23,27 @@ pub(super) async fn report(
         nodes: nodes.to_vec(),
         force: force == Force::Yes,
     };
-    confirm.execute(client, &command).await?;
-    out::note("The cluster replaces its keys, even if you end this command.");
+    let Reply::TheftReported { steps } = confirm.execute(client, &command).await? else {
+        return Err(client::Error::UnexpectedReply.into());
+    };
 
+    // The cluster doesn't keep this list, so it comes before the wait, which may be interrupted.
+    out::line(
+        "Only you can change the following. Save this list, because skep won't show it again.",
+    )?;
+    for step in &steps {
+        out::write(wrapped("  - ", step, out::columns()))?;
+    }
+
+    out::note("The cluster is replacing its own keys, and continues even if you press Ctrl-C.");
     for _ in 0..POLLS_MAX {
         tokio::time::sleep(POLL_PERIOD).await;
 
         // A call can fail while the managers renew their certificates.
-        let status = client.theft_status().await;
+        let status = client.ca_status().await;
         if status.is_ok_and(|it| !it.is_replacing_keys) {
-            out::line("The keys of the cluster were replaced.")?;
-            break;
+            return out::line("The cluster's keys were replaced.");
         }
     }
-    list(client, Vec::new()).await
-}
-
-pub(super) async fn list(client: &Client, done: Vec<u32>) -> Result<(), CliError> {
-    if !done.is_empty() {
-        let command = Command::FinishTheftSteps {
-            numbers: done.into_iter().collect(),
-        };
-        client.execute(&command, Risks::Refuse).await?;
-    }
-
-    let status = client.theft_status().await?;
-    out::write(thefts::steps(&status.steps, out::columns()))
+    out::line("That is taking longer than usual. Run `skep status` to see why.")
 }

@@ -31,7 +31,6 @@ pub(super) mod snapshots;
 pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod tasks;
-pub(super) mod thefts;
 pub(super) mod top;
 pub(super) mod usage;
 pub(super) mod volumes;
