@@ -47,6 +47,7 @@ use common::volume::replication::ReplicationOrder;
 use futures_util::future::OptionFuture;
 use handle::Done;
 use proto::{v1, v1::open_stream::Request};
+use runtime::lego::Lego;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
@@ -110,6 +111,7 @@ pub fn start(
     let agent = Agent {
         worker: Worker::new(host::boot_mark(&config.run_dir)),
         executor,
+        lego: Lego::in_run_dir(&config.run_dir),
         doctor: Doctor {
             kind: config.kind,
             daemon: Daemon::Running,
@@ -166,6 +168,7 @@ struct Agent {
     worker: Worker,
     executor: TaskExecutor,
     doctor: Doctor,
+    lego: Lego,
     outbox: Outbox,
     channels: Channels,
     handed_over: Arc<Notify>,
@@ -514,12 +517,21 @@ impl Agent {
 
     fn examine(&self, id: u64, request: v1::ExamineRequest) {
         let doctor = self.doctor.clone();
+        let lego = self.lego.clone();
         let member = doctor::Member::new(&self.channels.membership.borrow(), &self.networks);
 
         let answer = async move {
-            let examine =
-                doctor.examine(Some(&member), request.into(), request.clock_offset_millis);
-            let report = Box::pin(examine).await;
+            let examine = doctor.examine(
+                Some(&member),
+                (&request).into(),
+                request.clock_offset_millis,
+            );
+            let mut report = Box::pin(examine).await;
+
+            if let Some(Ok(settings)) = request.lego.map(TryInto::try_into) {
+                let check = doctor::lego::check(&lego, &settings);
+                report.checks.push(Box::pin(check).await);
+            }
             v1::frame::Of::MachineReport((&report).into())
         };
         self.answer_in_session(id, answer);
@@ -562,7 +574,7 @@ impl Agent {
                 let container = |task| self.worker.container(task).cloned();
                 Answer::Logs(Logs::new(Arc::clone(&self.containers), request, container))
             }
-            Some(Request::Examine(request)) => return self.examine(requested.id, *request),
+            Some(Request::Examine(request)) => return self.examine(requested.id, request.clone()),
             Some(Request::ListWriters(_)) => return self.list_writers(requested.id),
             Some(Request::Compose(request)) => {
                 let docker = self.subsystems.as_ref().map(|it| it.docker.clone());

@@ -1,6 +1,7 @@
 //! `skep doctor` on this machine: gathers the facts, which `agent_core::doctor` judges. It changes
 //! nothing, and works with or without a daemon and a cluster.
 
+pub(crate) mod lego;
 mod links;
 mod machine;
 pub(crate) mod network_watch;

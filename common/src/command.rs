@@ -22,7 +22,7 @@ use crate::stack::{ServiceRevision, StackSpec};
 use crate::status::stack::{DeploymentView, PlanView};
 use crate::volume::standby::StandbyPolicyUpdate;
 use crate::{ConfigId, Name, NetworkId, NodeId, ServiceId, Version, WallTime};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 

@@ -58,6 +58,7 @@ string_enum! {
         WiFi = "wi-fi",
         Power = "power",
         Disk = "disk",
+        Lego = "lego",
     }
 }
 

@@ -1,14 +1,12 @@
 //! Domains: the names under which the proxy on each node serves a service.
 
 pub mod auth;
-mod dns_provider;
 pub mod name;
 pub mod protection;
 pub mod route;
 pub mod traffic;
 
 pub use auth::{Auth, ForwardAuth, Logins};
-pub use dns_provider::DnsProvider;
 pub use name::DomainName;
 pub use route::{AllowedClients, Route, RoutePath, RouteProtocol, TlsMode};
 
@@ -18,9 +16,7 @@ use crate::secret::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
-pub const DNS_DELAY_DEFAULT: Duration = Duration::from_secs(30);
 pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// A CA requests a token below this path for the challenge HTTP-01.
 pub const ACME_PATH: &str = "/.well-known/acme-challenge/";
@@ -43,12 +39,10 @@ pub struct AcmeSettings {
     pub email: Option<String>,
     /// The root certificate of the CA's own server, if the system does not trust it.
     pub root_pem: Option<String>,
-    /// Where the leader publishes the records of DNS-01.
-    pub dns_provider: Option<DnsProvider>,
-    /// The secret with the provider's token or key.
+    /// lego's name for the provider that publishes the records of DNS-01.
+    pub dns_provider: Option<String>,
+    /// The secret with the provider's credentials, as variables for lego.
     pub dns_secret: Option<Name>,
-    /// How long a record needs to reach all name servers of its zone.
-    pub dns_delay: Duration,
 }
 
 /// What `skep domain config` changes. An empty text removes a setting.
@@ -63,7 +57,6 @@ pub struct DomainSettingsUpdate {
     pub root_pem: Option<String>,
     pub dns_provider: Option<String>,
     pub dns_secret: Option<Name>,
-    pub dns_delay: Option<Duration>,
 }
 
 /// A TLS certificate chain with its private key.
@@ -139,7 +132,6 @@ impl Default for AcmeSettings {
             root_pem: None,
             dns_provider: None,
             dns_secret: None,
-            dns_delay: DNS_DELAY_DEFAULT,
         }
     }
 }

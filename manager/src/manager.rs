@@ -7,6 +7,7 @@ use crate::grpc::DashboardAccess;
 use crate::grpc::local_role::{Backend, LocalRole};
 use crate::raft::{Parts, RaftNodeError, Start};
 use futures_util::future::BoxFuture;
+use runtime::lego::Lego;
 use runtime::supervisor::Scope;
 
 /// A running manager. It exists for as long as this node has that role.
@@ -25,12 +26,13 @@ impl Manager {
         start: Start,
         bootstrap_managers: Vec<String>,
         git_paths: GitPaths,
+        lego: Lego,
     ) -> BoxFuture<'_, Result<Manager, RaftNodeError>> {
         Box::pin(async move {
             let cluster = ClusterHandle::start(scope, parts, start, bootstrap_managers).await?;
 
             cluster.spawn_while_leading("background work", move |cluster, leader| {
-                background::run(cluster, leader, git_paths.clone())
+                background::run(cluster, leader, git_paths.clone(), lego.clone())
             });
 
             let backend = Backend {

@@ -23,7 +23,7 @@ const NAMES: &[(&str, &[&str], &str)] = &[
     ),
     (
         "domain::",
-        &["agent/dns/", "manager/src/features/domains/dns/rfc2136.rs"],
+        &["agent/dns/"],
         "other modules do not parse DNS messages",
     ),
     (

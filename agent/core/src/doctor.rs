@@ -262,6 +262,8 @@ fn without_fault(topic: Topic, facts: &Facts) -> Option<Check> {
         },
         // `common::doctor::judge_links` has the verdict about these.
         Topic::Connections => None,
+        // Only the leader asks for this check.
+        Topic::Lego => None,
         Topic::Mtu => {
             let path_mtu = facts.links.iter().filter_map(|it| it.path_mtu).min()?;
             passed(&format!("packets of {path_mtu} bytes arrive"))

@@ -8,6 +8,7 @@ use crate::engine::docker::{Docker, LinkError};
 use crate::engine::{EngineError, host};
 use crate::{agent::configs, agent::task_io, docker_sockets, network, watchdog};
 use overlay::KernelError;
+use runtime::lego::Lego;
 use std::collections::BTreeSet;
 use std::{io, path::Path, path::PathBuf};
 
@@ -116,6 +117,7 @@ impl Cleanup {
             ("the configs and secrets", configs::erase_all(run_dir)),
             ("the keys of the networks", network::erase_files(run_dir)),
             ("the key for backups", restic::erase_leftovers(run_dir)),
+            ("lego's account", Lego::in_run_dir(run_dir).erase_files()),
             ("the list of processes", task_io::erase_files(run_dir)),
             ("the Docker sockets", docker_sockets::erase_all(run_dir)),
             ("the boot mark", host::erase_boot_mark(run_dir)),

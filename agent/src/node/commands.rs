@@ -31,7 +31,7 @@ impl LocalNode {
             Command::Leave(request, reply) => drop(reply.send(self.leave(request).await)),
             Command::Unlock(request, reply) => drop(reply.send(self.unlock(request).await)),
             Command::Status(reply) => drop(reply.send(Ok(self.status()))),
-            Command::Examine(request, reply) => self.examine(request.into(), reply),
+            Command::Examine(request, reply) => self.examine((&request).into(), reply),
             Command::CheckLogin(request, reply) => self.check_login(request, reply),
         }
     }

@@ -9,6 +9,7 @@ pub mod file_tree;
 pub mod files;
 pub mod huge_pages;
 pub mod identity;
+pub mod lego;
 pub mod manager_files;
 pub mod memory;
 pub mod net;

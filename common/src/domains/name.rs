@@ -50,11 +50,6 @@ impl DomainName {
         format!("{WILDCARD}{parent}").parse().ok()
     }
 
-    /// Returns the name of the TXT record with which DNS-01 proves this one.
-    pub fn challenge_record(&self) -> String {
-        format!("_acme-challenge.{}", self.0.trim_start_matches(WILDCARD))
-    }
-
     /// Whether browsers resolve the name to their own machine.
     pub fn is_localhost(&self) -> bool {
         self.0.ends_with(".localhost")

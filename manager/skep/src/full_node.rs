@@ -28,6 +28,7 @@ use manager::store::{Store, WriterThread};
 use manager_core::state::change::Change;
 use manager_core::state::{State, lookup};
 use runtime::identity::{Identity, has_expired};
+use runtime::lego::Lego;
 use runtime::net::discovery;
 use runtime::supervisor::{OnFailure, Scope};
 use runtime::tls::Credentials;
@@ -47,6 +48,7 @@ const FIRST_ELECTION_LIMIT: Duration = Duration::from_secs(20);
 pub(crate) struct FullNode {
     data_dir: DataDir,
     git_paths: GitPaths,
+    lego: Lego,
     local_role: watch::Sender<LocalRole>,
     unresponsive_peers: UnresponsivePeers,
     snapshot_threshold: SnapshotThreshold,
@@ -76,6 +78,7 @@ impl FullNode {
         FullNode {
             data_dir,
             git_paths,
+            lego: Lego::in_run_dir(&options.run_dir),
             local_role,
             unresponsive_peers,
             snapshot_threshold,
@@ -175,7 +178,7 @@ impl FullNode {
         let mut managers = record.managers.clone();
         managers.extend(self.outdated_by.clone());
         let git_paths = self.git_paths.clone();
-        Ok(Manager::start(scope, parts, start, managers, git_paths).await?)
+        Ok(Manager::start(scope, parts, start, managers, git_paths, self.lego.clone()).await?)
     }
 
     async fn set_store_aside(&mut self) -> Result<(), LifecycleError> {

@@ -13,6 +13,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use manager_core::background::{Action, Context, Driver, Event, Job, JobResult, Lane};
 use manager_core::state::change::Change;
 use manager_core::status::ClusterView;
+use runtime::lego::Lego;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -29,15 +30,22 @@ struct Background<'a> {
     cluster: &'a ClusterHandle,
     leader: &'a LeaderHandle,
     git_paths: &'a GitPaths,
+    lego: &'a Lego,
     running: Running<'a>,
 }
 
 /// Runs while this manager leads.
-pub(crate) async fn run(cluster: ClusterHandle, leader: LeaderHandle, git_paths: GitPaths) {
+pub(crate) async fn run(
+    cluster: ClusterHandle,
+    leader: LeaderHandle,
+    git_paths: GitPaths,
+    lego: Lego,
+) {
     let mut background = Background {
         cluster: &cluster,
         leader: &leader,
         git_paths: &git_paths,
+        lego: &lego,
         running: Running::default(),
     };
 
@@ -139,7 +147,7 @@ impl<'a> Background<'a> {
                     self.running.start(lane, step.boxed());
                 }
                 Action::Start { lane, job } => {
-                    let step = run_job(self.cluster, self.git_paths, job);
+                    let step = run_job(self.cluster, self.git_paths, self.lego, job);
                     self.running.start(lane, step.boxed());
                 }
                 Action::Cancel { lane } => self.running.cancel(&lane),
@@ -191,7 +199,7 @@ async fn commit(cluster: ClusterHandle, lane: Lane, changes: Vec<Change>) -> Eve
     }
 }
 
-async fn run_job(cluster: &ClusterHandle, git_paths: &GitPaths, job: Job) -> Event {
+async fn run_job(cluster: &ClusterHandle, git_paths: &GitPaths, lego: &Lego, job: Job) -> Event {
     // Each job is boxed, so that a small one doesn't take the memory of the largest.
     let result = match job {
         Job::Takeover {
@@ -214,7 +222,7 @@ async fn run_job(cluster: &ClusterHandle, git_paths: &GitPaths, job: Job) -> Eve
             JobResult::Backup(Box::new(result))
         }
         Job::Certificates { work, .. } => {
-            let changes = Box::pin(domains::carry_out(cluster, work)).await;
+            let changes = Box::pin(domains::carry_out(cluster, lego, work)).await;
             JobResult::Changes(changes.into_iter().map(Change::Domain).collect())
         }
         Job::ReplaceKeys(role) => match thefts::replace_keys(cluster, role) {

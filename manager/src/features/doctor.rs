@@ -5,7 +5,7 @@ use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use crate::cluster::{ClusterError, ClusterHandle};
 use common::NodeId;
 use common::doctor::{Depth, MachineReport, Topic, judge_links};
-use common::node::{Node, NodeState};
+use common::node::{Node, NodeState, Role};
 use futures_util::future::join_all;
 use manager_core::status::ClusterView;
 use proto::v1::{self, frame, open_stream::Request};
@@ -79,8 +79,15 @@ async fn ask(
     node: NodeId,
     clock_offset_millis: Option<i64>,
 ) -> StreamResult<MachineReport> {
+    let state = cluster.state();
+    let acme = &state.domains().acme;
+    let is_manager = state
+        .node(node)
+        .is_some_and(|it| it.spec.role == Role::Manager);
+
     let request = Request::Examine(v1::ExamineRequest {
         clock_offset_millis,
+        lego: (is_manager && acme.dns_provider.is_some()).then(|| acme.into()),
         ..Depth::WithLinks.into()
     });
 

@@ -3,7 +3,6 @@
 
 mod acme;
 mod certificates;
-mod dns;
 pub(crate) mod logs;
 mod secrets;
 
@@ -13,8 +12,13 @@ use manager_core::background::CertificateWork;
 use manager_core::features::domains::{after_failure, after_success};
 use manager_core::state::State;
 use manager_core::state::domains::DomainChange;
+use runtime::lego::Lego;
 
-pub(super) async fn carry_out(cluster: &ClusterHandle, work: CertificateWork) -> Vec<DomainChange> {
+pub(super) async fn carry_out(
+    cluster: &ClusterHandle,
+    lego: &Lego,
+    work: CertificateWork,
+) -> Vec<DomainChange> {
     match work {
         CertificateWork::Import(import) => {
             vec![secrets::import(
@@ -24,7 +28,7 @@ pub(super) async fn carry_out(cluster: &ClusterHandle, work: CertificateWork) ->
             )]
         }
         CertificateWork::SignLocally(name) => certify_locally(cluster, &cluster.state(), &name),
-        CertificateWork::Order(name) => Box::pin(order(cluster, &name)).await,
+        CertificateWork::Order(name) => Box::pin(order(cluster, lego, &name)).await,
         CertificateWork::AskForRenewals => {
             // Without an answer, certificates are renewed by their age.
             let suggestions = Box::pin(acme::renewal_suggestions(cluster)).await;
@@ -53,8 +57,8 @@ fn certify_locally(cluster: &ClusterHandle, state: &State, name: &DomainName) ->
     }
 }
 
-async fn order(cluster: &ClusterHandle, name: &DomainName) -> Vec<DomainChange> {
-    let result = acme::order(cluster, name).await;
+async fn order(cluster: &ClusterHandle, lego: &Lego, name: &DomainName) -> Vec<DomainChange> {
+    let result = acme::order(cluster, lego, name).await;
     let now = cluster.now().wall;
     let state = cluster.state();
 

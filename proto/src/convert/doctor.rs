@@ -14,7 +14,7 @@ same_messages! {
 
 enums! {
     "check.topic": v1::check::Topic = Topic {
-        Daemon Engine Kernel Cgroups Clock Firewall Connections Mtu Subnets WiFi Power Disk
+        Daemon Engine Kernel Cgroups Clock Firewall Connections Mtu Subnets WiFi Power Disk Lego
     }
     "check.outcome": v1::check::Outcome = Outcome { Passed Skipped Warning Problem }
 }
@@ -24,12 +24,13 @@ impl From<Depth> for v1::ExamineRequest {
         v1::ExamineRequest {
             with_links: depth == Depth::WithLinks,
             clock_offset_millis: None,
+            lego: None,
         }
     }
 }
 
-impl From<v1::ExamineRequest> for Depth {
-    fn from(request: v1::ExamineRequest) -> Depth {
+impl From<&v1::ExamineRequest> for Depth {
+    fn from(request: &v1::ExamineRequest) -> Depth {
         if request.with_links {
             Depth::WithLinks
         } else {

@@ -36,7 +36,7 @@ use super::Malformed;
 use crate::v1;
 use common::backup::{BackupId, Location};
 use common::config::{Blob, Digest};
-use common::domains::{AllowedClients, DnsProvider, DomainName, ForwardAuth, RoutePath};
+use common::domains::{AllowedClients, DomainName, ForwardAuth, RoutePath};
 use common::image::ImageRef;
 use common::image::registry::Registry;
 use common::network::{PublicKey, Subnet};
@@ -122,7 +122,7 @@ macro_rules! texts {
 }
 
 texts! { Constraint, Cron, ImageRef, IpAddr, Location, Name, Registry, BackupId, Subnet }
-texts! { AllowedClients, DnsProvider, DomainName, ForwardAuth, Ipv4Addr, RoutePath, GitSource }
+texts! { AllowedClients, DomainName, ForwardAuth, Ipv4Addr, RoutePath, GitSource }
 
 impl Field<u64> for Duration {
     fn read(wire_millis: u64, _: &'static str) -> Result<Duration, Malformed> {

@@ -51,7 +51,6 @@ const TEXTS: &[(&str, &[&str])] = &[
         &["example.com", "www.example.com", "wiki.local"],
     ),
     ("ForwardAuth", &["new:80/check"]),
-    ("DnsProvider", &["cloudflare", "https://hook.example"]),
     ("RoutePath", &["", "/api"]),
     ("Ipv4Addr", &["10.0.0.50", "192.168.1.50"]),
     ("AllowedClients", &["local", "all", "10.0.0.0/8"]),

@@ -1,4 +1,4 @@
-//! Certificates by DNS-01 from pebble and BIND, their renewals, and orders that must wait.
+//! Certificates by DNS-01 from lego, pebble and BIND, their renewals, and orders that must wait.
 
 use tests::cluster::{WAIT_LIMIT, boot, form_started, skep};
 use tests::domains::{Pebble, curl, domain_status};
@@ -10,7 +10,8 @@ controls {};
 options { directory "/root"; pid-file none; session-keyfile none; recursion no; };
 zone "example.com" { type primary; file "zone"; update-policy { grant skep zonesub TXT; }; };
 "#;
-const ZONE: &str = "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n";
+const ZONE: &str =
+    "$TTL 60\n@ SOA ns admin 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\nshort A 127.0.0.1\n";
 const WITH_BIND: &str = "-dnsserver 127.0.0.1:53";
 
 struct World<'a> {
@@ -68,8 +69,14 @@ impl World<'_> {
             let asked = "dig +short @127.0.0.1 ns.example.com | grep -q 127; curl -sk https://localhost:14001/dir";
             self.ca.shell(asked).is_ok()
         });
-        let flags =
-            "--acme-url https://rasp2:14001/dir --acme-root /root/pebble.pem --dns-delay 0s";
+
+        // lego asks the zone's name server whether it has the record.
+        let address = self.ca.address();
+        self.manager
+            .shell(&format!("echo {address} ns.example.com >>/etc/hosts"))
+            .ok();
+
+        let flags = "--acme-url https://rasp2:14001/dir --acme-root /root/pebble.pem --email pi@example.com";
         skep(self.lab, &format!("domain config {flags}")).ok();
     }
 
@@ -89,13 +96,18 @@ impl World<'_> {
 
     fn use_key(&self, secret: &str, key: &str) {
         let create = ["secret", "create", secret, "/root/key"];
-        self.manager
-            .write_file("/root/key", format!("skep:{key}\n").as_bytes());
+        let server = self.ca.address();
+        let variables = format!(
+            "RFC2136_NAMESERVER={server}\nRFC2136_TSIG_ALGORITHM=hmac-sha256.\n\
+             RFC2136_TSIG_KEY=skep\nRFC2136_TSIG_SECRET={key}\n\
+             RFC2136_POLLING_INTERVAL=1\nLEGO_DNS_RESOLVERS={server}:53\n"
+        );
+        self.manager.write_file("/root/key", variables.as_bytes());
         self.manager.skep(&create).ok();
 
         skep(
             self.lab,
-            &format!("domain config --dns rfc2136://rasp2 --dns-secret {secret}"),
+            &format!("domain config --dns rfc2136 --dns-secret {secret}"),
         )
         .ok();
     }
@@ -110,8 +122,19 @@ impl World<'_> {
         self.wait_for_status(name, "a wildcard needs a DNS provider");
         assert_eq!(self.pebble.orders(), 0);
 
+        skep(self.lab, "domain config --dns no-such-provider").ok();
+        let missing = "doesn't have the DNS provider no-such-provider";
+        self.wait_for_status(name, missing);
+        let examined = skep(self.lab, "doctor --format json").stdout;
+        assert!(examined.contains(missing), "{examined}");
+
         self.use_key("wrong", "d3Jvbmc=");
-        self.wait_for_status(name, "check the TSIG key");
+        self.wait_for_status(name, "rfc2136: failed to insert");
+        let examined = skep(self.lab, "doctor --format json").stdout;
+        assert!(
+            examined.contains("it has the DNS provider rfc2136"),
+            "{examined}"
+        );
 
         self.use_key(
             "right",
@@ -135,11 +158,6 @@ impl World<'_> {
     fn the_ca_asks_for_a_renewal(&self) {
         self.lab
             .wait_for("the renewal", WAIT_LIMIT, || self.pebble.issued() == 2);
-        assert!(
-            self.ca
-                .program_log("front")
-                .contains("an order replaces a certificate")
-        );
 
         let records = self
             .ca
@@ -149,8 +167,6 @@ impl World<'_> {
 
     fn a_rate_limit_is_awaited(&self) {
         let name = "limited.example.com";
-        skep(self.lab, "domain config --dns http://rasp2:8053").ok();
-
         self.ca.shell("touch limited").ok();
         self.add_domain(name);
         self.wait_for_status(name, "accepts orders again. The next attempt is in 3 hours");
@@ -175,10 +191,21 @@ impl World<'_> {
         assert_eq!(self.pebble.issued(), 4);
     }
 
-    /// The new pebble has forgotten the account too.
+    /// The new pebble has forgotten both lego's account and that of the other challenges.
     fn a_short_certificate_is_renewed_by_its_age(&self) {
         self.ca.kill_program("pebble");
         self.pebble.start(self.lab, Some(15), WITH_BIND);
+        self.add_domain("*.new.example.com");
+        self.lab.wait_for("lego has a new account", WAIT_LIMIT, || {
+            self.pebble.issued() > 0
+        });
+
+        skep(
+            self.lab,
+            "service update -d --domain-rm *.new.example.com apps",
+        )
+        .ok();
+        self.manager.skep(&["domain", "config", "--dns", ""]).ok();
         self.add_domain("short.example.com");
 
         self.lab
@@ -189,5 +216,8 @@ impl World<'_> {
                 of_name.filter(|it| it.contains("certify")).count() >= 2
                     && curl(self.ca, self.ca, "https://short.example.com", "").is_ok()
             });
+
+        let orders = self.ca.program_log("front");
+        assert!(orders.contains("an order replaces a certificate"));
     }
 }

@@ -237,9 +237,10 @@ fn a_stranger_at_the_address_of_a_dead_manager_stops_no_site() {
     wait_for_site(&lab, worker);
 
     manager.kill_daemon(Signal::SIGKILL);
-    let impostor = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
-        -keyout any.key -out any.pem -subj /CN=any
-        exec openssl s_server -www -accept 7373 -cert any.pem -key any.key";
+    let make_certificate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+        -keyout any.key -out any.pem -subj /CN=any -addext basicConstraints=CA:FALSE";
+    manager.shell(make_certificate).ok();
+    let impostor = "openssl s_server -www -accept 7373 -cert any.pem -key any.key";
     manager.start_script("impostor", impostor);
 
     lab.wait_for("the worker has met it", 2 * WAIT_LIMIT, || {

@@ -175,7 +175,7 @@ fn is_obsolete(state: &State, name: &DomainName, failure: &OrderFailure, now: Wa
 pub fn challenge(domains: &Domains, name: &DomainName) -> Challenge {
     let failure = domains.failures.get(name);
     let has_dns = domains.acme.dns_provider.is_some();
-    let has_dns_failed = failure.is_some_and(|it| it.kind.is_of_dns());
+    let has_dns_failed = failure.is_some_and(|it| it.kind == FailureKind::Dns);
     if name.is_wildcard() || (has_dns && !has_dns_failed) {
         return Challenge::Dns;
     }
@@ -257,8 +257,7 @@ pub fn after_failure(
             backoff::doubled(WAIT_AFTER_OUTAGE_MIN, WAIT_AFTER_OUTAGE_MAX, outages)
         }
         FailureKind::Challenge
-        | FailureKind::DnsChallenge
-        | FailureKind::DnsProvider
+        | FailureKind::Dns
         | FailureKind::UnknownAccount
         | FailureKind::Refused => usual_wait,
         FailureKind::RateLimited => usual_wait.max(WAIT_AFTER_RATE_LIMIT),
@@ -267,7 +266,7 @@ pub fn after_failure(
 
     // The user has chosen DNS-01, so its failure matters more than that of the substitute.
     let reason = match previous {
-        Some(it) if it.kind.is_of_dns() && kind == FailureKind::Challenge => {
+        Some(it) if it.kind == FailureKind::Dns && kind == FailureKind::Challenge => {
             format!("{}. Without DNS, {reason}", it.reason)
         }
         Some(_) | None => reason,

@@ -5,11 +5,7 @@ use crate::state::State;
 use crate::state::change::Change;
 use crate::state::domains::{DomainChange, Issuer};
 use common::config::ConfigKind;
-use common::domains::{AcmeSettings, DnsProvider, DomainName, DomainSettingsUpdate};
-use std::time::Duration;
-
-/// Other names wait for their certificates meanwhile.
-const DNS_DELAY_MAX: Duration = Duration::from_secs(30 * 60);
+use common::domains::{AcmeSettings, DomainName, DomainSettingsUpdate};
 
 pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> {
     let mut proxy = state.domains().proxy.clone();
@@ -33,17 +29,12 @@ pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> 
         .or(acme.root_pem)
         .filter(|it| !it.is_empty());
 
-    if let Some(provider) = &update.dns_provider {
+    if let Some(provider) = update.dns_provider {
         // One provider must not get the token of another.
         acme.dns_secret = None;
-        acme.dns_provider = match provider.parse::<DnsProvider>() {
-            Ok(provider) => Some(provider),
-            Err(_) if provider.is_empty() => None,
-            Err(error) => return invalid(error.to_string()),
-        };
+        acme.dns_provider = (!provider.is_empty()).then_some(provider);
     }
     acme.dns_secret = update.dns_secret.or(acme.dns_secret);
-    acme.dns_delay = update.dns_delay.unwrap_or(acme.dns_delay);
     check_dns(state, &acme)?;
 
     if !acme.directory_url.starts_with("https://") {
@@ -61,26 +52,31 @@ pub fn configure(state: &State, update: DomainSettingsUpdate) -> Answer<Change> 
 }
 
 fn check_dns(state: &State, acme: &AcmeSettings) -> Answer<()> {
-    if acme.dns_delay > DNS_DELAY_MAX {
-        return invalid("the delay for DNS is at most 30m");
-    }
+    let Some(provider) = &acme.dns_provider else {
+        return match acme.dns_secret {
+            Some(_) => invalid("--dns-secret needs a provider: name it with --dns"),
+            None => Ok(()),
+        };
+    };
 
-    match (&acme.dns_provider, &acme.dns_secret) {
-        (Some(provider), None) if provider.needs_secret() => invalid(format!(
-            "{provider} needs its token or key: name a secret with --dns-secret"
-        )),
-        (None, Some(_)) => invalid("--dns-secret needs a provider: name it with --dns"),
-        (Some(_), Some(name))
-            if state
-                .config_named(ConfigKind::Secret, name.as_str())
-                .is_none() =>
-        {
-            conflict(format!(
-                "secret {name} does not exist: create it with `skep secret create {name} FILE`"
-            ))
-        }
-        (Some(_), _) | (None, None) => Ok(()),
+    // All users can read the name, so a token that was pasted here must not be stored.
+    let is_name = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
+    if !provider.bytes().all(is_name) {
+        return invalid("a DNS provider is a name from `lego dnshelp`, such as cloudflare");
     }
+    if acme.email.is_none() {
+        return invalid("lego needs an email address for its account: add --email");
+    }
+    if let Some(name) = &acme.dns_secret
+        && state
+            .config_named(ConfigKind::Secret, name.as_str())
+            .is_none()
+    {
+        return conflict(format!(
+            "secret {name} does not exist: create it with `skep secret create {name} FILE`"
+        ));
+    }
+    Ok(())
 }
 
 pub fn retry(state: &State, name: DomainName) -> Answer<Change> {

@@ -90,8 +90,6 @@ pub enum Proof {
     /// The proxies can answer HTTP-01 at any time.
     Http,
     TlsAlpn(CertifiedKey),
-    /// The text of the TXT record.
-    Dns(String),
 }
 
 /// The last failure since a name's last certificate.
@@ -113,10 +111,8 @@ pub enum FailureKind {
     Unreachable,
     /// The CA has not reached the cluster under the name.
     Challenge,
-    /// The CA has not found the TXT record.
-    DnsChallenge,
-    /// The TXT record could not be published.
-    DnsProvider,
+    /// lego has not passed the DNS challenge.
+    Dns,
     RateLimited,
     /// The CA no longer has the account.
     UnknownAccount,
@@ -238,7 +234,7 @@ impl Domains {
             self.failures.clear();
         } else if *acme != self.acme {
             // The new settings may be the remedy, and begin with their own challenge.
-            self.failures.retain(|_, it| !it.kind.is_of_dns());
+            self.failures.retain(|_, it| it.kind != FailureKind::Dns);
             self.failures.values_mut().for_each(OrderFailure::end_wait);
         }
 
@@ -279,12 +275,6 @@ impl Domains {
             self.orders.clear();
         }
         self.failures.insert(name.clone(), failure.clone());
-    }
-}
-
-impl FailureKind {
-    pub fn is_of_dns(self) -> bool {
-        matches!(self, FailureKind::DnsChallenge | FailureKind::DnsProvider)
     }
 }
 

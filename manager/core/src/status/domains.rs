@@ -380,11 +380,9 @@ fn remedy(failure: &OrderFailure) -> &'static str {
             "Check that the name's A and AAAA records lead to your router, and that it forwards \
              port 80 or 443 to a node"
         }
-        FailureKind::DnsChallenge => {
-            "Check that the DNS provider serves the name's zone, or wait for it longer with `skep \
-             domain config --dns-delay`"
+        FailureKind::Dns => {
+            "Check --dns and --dns-secret of `skep domain config`, and run `skep doctor`"
         }
-        FailureKind::DnsProvider => "See --dns in `skep domain config --help`",
         FailureKind::RateLimited => "Wait until the CA accepts orders again",
         FailureKind::UnknownAccount => "skep will create a new account",
         FailureKind::Refused => "Check the name, and `skep domain config`",

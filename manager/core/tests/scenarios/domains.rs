@@ -389,16 +389,17 @@ fn a_login_survives_a_rollback_and_is_removed_only_with_a_warning() {
 fn a_name_outside_the_zones_of_the_dns_provider_gets_the_other_challenges() {
     let mut world = World::with_blog();
     let update = DomainSettingsUpdate {
-        dns_provider: Some("https://hook.example".to_owned()),
+        dns_provider: Some("rfc2136".to_owned()),
+        email: Some("pi@example.com".to_owned()),
         ..DomainSettingsUpdate::default()
     };
     let change = requests::domains::configure(&world.state, update).expect("it is valid");
     world.apply(vec![change]).expect("it fits");
 
     for (expected, failure) in [
-        (Challenge::Dns, FailureKind::DnsChallenge),
+        (Challenge::Dns, FailureKind::Dns),
         (Challenge::Http, FailureKind::Challenge),
-        (Challenge::Dns, FailureKind::DnsProvider),
+        (Challenge::Dns, FailureKind::Dns),
         (Challenge::TlsAlpn, FailureKind::Challenge),
     ] {
         assert_eq!(challenge(world.state.domains(), &name()), expected);

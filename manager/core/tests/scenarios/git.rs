@@ -12,7 +12,6 @@ use manager_core::features::git::{Look, Polling};
 use manager_core::requests::thefts;
 use manager_core::requests::{RequestError, git, stacks};
 use manager_core::state::change::Change;
-use manager_core::status;
 use std::time::Duration;
 
 fn source() -> GitSource {

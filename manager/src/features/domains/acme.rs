@@ -1,15 +1,16 @@
 //! Orders a certificate from a CA by ACME.
 //!
 //! The order is stored before the CA validates it, and each later step follows from its status at
-//! the CA. So any leader can continue it, and a name never gets two certificates.
+//! the CA. So any leader can continue it, and a name never gets two certificates. An order with the
+//! DNS challenge is left to lego, and a new leader starts it again.
 
 use super::certificates;
-use super::dns::{self, DnsError, Edit};
+use super::secrets::{self, BadSecret};
 use crate::cluster::{ClusterError, ClusterHandle};
 use crate::features::connection::fetch;
 use bytes::Bytes;
 use common::WallTime;
-use common::domains::{ACME_PATH, DomainName, TLS_CHALLENGE_HEADER};
+use common::domains::{ACME_PATH, CertifiedKey, DomainName, TLS_CHALLENGE_HEADER};
 use common::formats::text::one_line;
 use common::secret::Secret;
 use futures_util::future::{BoxFuture, join_all};
@@ -24,6 +25,7 @@ use manager_core::state::change::Change;
 use manager_core::state::domains::{
     AcmeAccount, Certificate, DomainChange, FailureKind, OpenOrder, Proof,
 };
+use runtime::lego::{Credentials, Lego, LegoError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::net::SocketAddr;
@@ -41,10 +43,12 @@ const PROXY_CHECK_EVERY: Duration = Duration::from_millis(100);
 pub(super) enum OrderError {
     #[error("the CA has not reached the site: {0}")]
     Challenge(String),
-    #[error("the CA has not found the DNS record: {0}")]
-    DnsChallenge(String),
+    #[error("a wildcard needs a DNS provider")]
+    NoDnsProvider,
+    #[error("the DNS secret is unusable: {0}")]
+    DnsSecret(#[from] BadSecret),
     #[error(transparent)]
-    Dns(#[from] DnsError),
+    Lego(#[from] LegoError),
     #[error("the CA has answered: {}", detail(.0))]
     Problem(Problem),
     /// The order has ended, so it must not be continued, whatever the cause was.
@@ -67,8 +71,11 @@ impl OrderError {
     pub(super) fn kind(&self) -> FailureKind {
         match self {
             OrderError::Challenge(_) => FailureKind::Challenge,
-            OrderError::DnsChallenge(_) => FailureKind::DnsChallenge,
-            OrderError::Dns(_) => FailureKind::DnsProvider,
+            OrderError::Lego(LegoError::Unreachable(_)) => FailureKind::Unreachable,
+            OrderError::Lego(LegoError::RateLimited(_)) => FailureKind::RateLimited,
+            OrderError::NoDnsProvider | OrderError::DnsSecret(_) | OrderError::Lego(_) => {
+                FailureKind::Dns
+            }
             OrderError::Invalid(_) | OrderError::Unusable(_) => FailureKind::Refused,
             OrderError::Unreachable(_) | OrderError::Cluster(_) => FailureKind::Unreachable,
             OrderError::Problem(problem) => {
@@ -108,26 +115,46 @@ fn detail(problem: &Problem) -> &str {
 
 pub(super) async fn order(
     cluster: &ClusterHandle,
+    lego: &Lego,
     name: &DomainName,
 ) -> Result<Certificate, OrderError> {
-    let settings = cluster.state().domains().acme.clone();
-    if name.is_wildcard() && settings.dns_provider.is_none() {
-        return Err(DnsError::NoProvider.into());
+    let chosen = challenge(cluster.state().domains(), name);
+
+    let key = if chosen == Challenge::Dns {
+        Box::pin(order_with_lego(cluster, lego, name)).await?
+    } else {
+        let ordering = timeout(ORDER_LIMIT, Box::pin(continue_order(cluster, name)));
+        let late = |_| OrderError::Unreachable("it has not finished the order in time".to_owned());
+        ordering.await.map_err(late)??
+    };
+
+    let issuer = cluster.state().domains().ca_for(name);
+    let certificate = certificates::read(name, key.chain_pem, key.key_pem, issuer);
+    certificate.map_err(|_| OrderError::Unusable("has sent a certificate for another name or key"))
+}
+
+async fn order_with_lego(
+    cluster: &ClusterHandle,
+    lego: &Lego,
+    name: &DomainName,
+) -> Result<CertifiedKey, OrderError> {
+    let state = cluster.state();
+    let settings = &state.domains().acme;
+    if settings.dns_provider.is_none() {
+        return Err(OrderError::NoDnsProvider);
     }
 
-    let late = || OrderError::Unreachable("it has not finished the order in time".to_owned());
-    timeout(
-        ORDER_LIMIT + settings.dns_delay,
-        Box::pin(continue_order(cluster, name)),
-    )
-    .await
-    .map_err(|_| late())?
+    let credentials = match state.dns_secret() {
+        Some(secret) => Credentials::parse(&secrets::read(&state, secret)?)?,
+        None => Credentials::default(),
+    };
+    Ok(lego.order(name, settings, &credentials).await?)
 }
 
 async fn continue_order(
     cluster: &ClusterHandle,
     name: &DomainName,
-) -> Result<Certificate, OrderError> {
+) -> Result<CertifiedKey, OrderError> {
     let account = Box::pin(account(cluster)).await?;
 
     let stored = cluster.state().domains().orders.get(name).cloned();
@@ -138,7 +165,15 @@ async fn continue_order(
     let polling = RetryPolicy::new().timeout(POLL_LIMIT);
 
     if order.state().status == OrderStatus::Pending {
-        Box::pin(publish_proof(cluster, &account, name, &open.proof)).await?;
+        let has_tls_challenge = open.proof != Proof::Http;
+        let thumbprint = account.key_thumbprint();
+        Box::pin(wait_for_proxies(
+            cluster,
+            name,
+            thumbprint,
+            has_tls_challenge,
+        ))
+        .await;
         Box::pin(start_validation(&mut order, &open.proof)).await?;
 
         match order.poll_ready(&polling).await {
@@ -149,12 +184,6 @@ async fn continue_order(
         order.refresh().await?;
     }
 
-    if let Proof::Dns(text) = &open.proof
-        && let Err(error) = Box::pin(dns::edit(&cluster.state(), Edit::Remove, name, text)).await
-    {
-        tracing::warn!(%name, %error, "cannot remove the TXT record of a challenge");
-    }
-
     match order.state().status {
         OrderStatus::Ready => {
             order
@@ -163,14 +192,14 @@ async fn continue_order(
         }
         OrderStatus::Processing | OrderStatus::Valid => {}
         OrderStatus::Pending | OrderStatus::Invalid => {
-            return Err(Box::pin(failure_of(&mut order, &open.proof)).await);
+            return Err(Box::pin(failure_of(&mut order)).await);
         }
     }
 
-    let chain_pem = Box::pin(order.poll_certificate(&polling)).await?;
-    let issuer = cluster.state().domains().ca_for(name);
-    let certificate = certificates::read(name, chain_pem, open.key_pem, issuer);
-    certificate.map_err(|_| OrderError::Unusable("has sent a certificate for another name or key"))
+    Ok(CertifiedKey {
+        chain_pem: Box::pin(order.poll_certificate(&polling)).await?,
+        key_pem: open.key_pem,
+    })
 }
 
 /// Asks the CA when to renew each certificate. That is early if it is about to revoke one.
@@ -260,8 +289,11 @@ async fn open_order(
         None => account.new_order(&NewOrder::new(&identifiers)).await?,
     };
 
-    let chosen = challenge(state.domains(), name);
-    let proof = make_proof(&mut order, name, chosen).await?;
+    let proof = if challenge(state.domains(), name) == Challenge::TlsAlpn {
+        make_tls_proof(&mut order, name).await?
+    } else {
+        Proof::Http
+    };
 
     let open = OpenOrder {
         url: order.url().to_owned(),
@@ -277,47 +309,22 @@ async fn open_order(
 }
 
 /// An authorization that is valid already may offer no challenge, and needs none.
-async fn make_proof(
-    order: &mut Order,
-    name: &DomainName,
-    chosen: Challenge,
-) -> Result<Proof, OrderError> {
-    let kind = match chosen {
-        Challenge::Http => return Ok(Proof::Http),
-        Challenge::TlsAlpn => ChallengeType::TlsAlpn01,
-        Challenge::Dns => ChallengeType::Dns01,
-    };
-
+async fn make_tls_proof(order: &mut Order, name: &DomainName) -> Result<Proof, OrderError> {
     let mut authorizations = order.authorizations();
     let mut authorization = authorizations.next().await.transpose()?;
-    let Some(offered) = authorization.as_mut().and_then(|it| it.challenge(kind)) else {
+
+    let offered = authorization
+        .as_mut()
+        .and_then(|it| it.challenge(ChallengeType::TlsAlpn01));
+    let Some(offered) = offered else {
         return Ok(Proof::Http);
     };
 
-    let answer = offered.key_authorization();
-    Ok(if chosen == Challenge::Dns {
-        Proof::Dns(answer.dns_value())
-    } else {
-        Proof::TlsAlpn(certificates::make_challenge(name, answer.digest().as_ref()))
-    })
-}
-
-/// Returns when the CA can find the proof.
-async fn publish_proof(
-    cluster: &ClusterHandle,
-    account: &Account,
-    name: &DomainName,
-    proof: &Proof,
-) -> Result<(), OrderError> {
-    if let Proof::Dns(text) = proof {
-        let state = cluster.state();
-        dns::edit(&state, Edit::Add, name, text).await?;
-        tokio::time::sleep(state.domains().acme.dns_delay).await;
-    } else {
-        let has_tls_challenge = matches!(proof, Proof::TlsAlpn(_));
-        wait_for_proxies(cluster, name, account.key_thumbprint(), has_tls_challenge).await;
-    }
-    Ok(())
+    let digest = offered.key_authorization().digest();
+    Ok(Proof::TlsAlpn(certificates::make_challenge(
+        name,
+        digest.as_ref(),
+    )))
 }
 
 /// The CA tries only once, and may reach any node.
@@ -360,7 +367,6 @@ async fn start_validation(order: &mut Order, proof: &Proof) -> Result<(), OrderE
     let kind = match proof {
         Proof::Http => ChallengeType::Http01,
         Proof::TlsAlpn(_) => ChallengeType::TlsAlpn01,
-        Proof::Dns(_) => ChallengeType::Dns01,
     };
 
     let mut authorizations = order.authorizations();
@@ -379,18 +385,14 @@ async fn start_validation(order: &mut Order, proof: &Proof) -> Result<(), OrderE
     Ok(())
 }
 
-async fn failure_of(order: &mut Order, proof: &Proof) -> OrderError {
+async fn failure_of(order: &mut Order) -> OrderError {
     let mut authorizations = order.authorizations();
 
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         if let Ok(state) = authorization.refresh().await
             && let Some(problem) = state.challenges.iter().find_map(|it| it.error.as_ref())
         {
-            let detail = detail(problem).to_owned();
-            return match proof {
-                Proof::Http | Proof::TlsAlpn(_) => OrderError::Challenge(detail),
-                Proof::Dns(_) => OrderError::DnsChallenge(detail),
-            };
+            return OrderError::Challenge(detail(problem).to_owned());
         }
     }
 

@@ -24,8 +24,6 @@ pub(super) enum BadSecret {
     Expired,
     #[error(transparent)]
     Logins(#[from] BadLogins),
-    #[error("it is not [ALGORITHM:]NAME:KEY, with the key in Base64")]
-    TsigKey,
 }
 
 pub(super) fn import(state: &State, import: Import, now: WallTime) -> DomainChange {

@@ -1,7 +1,6 @@
 """Stands in front of pebble, which has neither rate limits nor renewal information (ARI).
 
-Orders are refused while the file `limited` exists. The first certificate is due at once. On port
-8053, it is a webhook that publishes the records of DNS-01.
+Orders are refused while the file `limited` exists. The first certificate is due at once.
 """
 
 import base64
@@ -10,8 +9,6 @@ import http.server
 import json
 import os
 import ssl
-import subprocess
-import threading
 
 first_certificate = []
 
@@ -64,19 +61,6 @@ class Ca(Handler):
 
     do_HEAD = do_POST = do_GET
 
-
-class Webhook(Handler):
-    def do_POST(self):
-        record = json.loads(self.read_body())
-        edit = {"/present": "add", "/cleanup": "delete"}[self.path]
-
-        script = f"server 127.0.0.1\n{edit} {record['fqdn']} 60 TXT \"{record['value']}\"\nsend\n"
-        subprocess.run(["nsupdate", "-k", "key.conf"], input=script, text=True, check=True)
-        self.answer(200, {})
-
-
-webhook = http.server.ThreadingHTTPServer(("", 8053), Webhook)
-threading.Thread(target=webhook.serve_forever).start()
 
 tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 tls.load_cert_chain("pebble.pem", "pebble.key")

@@ -11,11 +11,9 @@ use common::command::{Command, Risks};
 use common::domains::route::parse_port;
 use common::domains::traffic::REPORT_EVERY;
 use common::domains::{DomainName, DomainSettingsUpdate};
-use common::formats::units::parse_duration;
 use common::network::Subnet;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DomainCommand {
@@ -68,17 +66,13 @@ pub(super) struct Config {
     /// Root certificate of the ACME server, if the managers do not trust it already
     #[arg(long, value_name = "FILE")]
     acme_root: Option<PathBuf>,
-    /// DNS provider, for wildcards and for homes without an open port: cloudflare,
-    /// rfc2136://HOST[:PORT], the URL of a webhook, or "" for none
+    /// DNS provider, for wildcards and for homes without an open port: a name from `lego dnshelp`,
+    /// such as cloudflare, or "" for none
     #[arg(long, value_name = "PROVIDER")]
     dns: Option<String>,
-    /// Secret with Cloudflare's API token, a TSIG key as [ALGORITHM:]NAME:KEY, or the webhook's
-    /// header Authorization
+    /// Secret with the provider's credentials, as lines of VARIABLE=VALUE
     #[arg(long, value_name = "SECRET")]
     dns_secret: Option<Name>,
-    /// How long a new record needs to reach all name servers [default: 30s]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    dns_delay: Option<Duration>,
     /// Port of the nodes for HTTP [default: 80]
     #[arg(long, value_name = "PORT", value_parser = parse_port)]
     http_port: Option<u16>,
@@ -166,7 +160,6 @@ async fn configure(client: &Client, config: Config) -> Result<(), CliError> {
         root_pem: config.acme_root.map(read).transpose()?,
         dns_provider: config.dns,
         dns_secret: config.dns_secret,
-        dns_delay: config.dns_delay,
     };
     if update != DomainSettingsUpdate::default() {
         let command = Command::ConfigureDomains { update };

@@ -9,7 +9,6 @@ use common::domains::traffic::Traffic;
 use common::formats::text::joined;
 use common::status::domains::{DomainOverview, DomainView};
 use common::time::calendar::rfc3339;
-use common::time::millis;
 use std::collections::BTreeMap;
 
 const DATE_LENGTH: usize = "2025-01-01".len();
@@ -57,7 +56,6 @@ pub(crate) fn settings(listed: DomainOverview) -> List {
         ("EMAIL", "Email", &|it| or_empty(it.acme.email.as_ref())),
         ("DNS", "Dns", &|it| or_empty(it.acme.dns_provider.as_ref())),
         ("", "DnsSecret", &|it| or_empty(it.acme.dns_secret.as_ref())),
-        ("", "DnsDelayMillis", &|it| millis(it.acme.dns_delay).into()),
         ("TRUSTED PROXIES", "Trusted", &|it| {
             joined(&it.proxy.trusted_proxies, ",").into()
         }),
