@@ -32,7 +32,8 @@ use tokio::time::{Instant, timeout};
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// A router or a small NAS needs seconds for several handshakes at once.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-const IDLE_CONNECTIONS_MAX: usize = 64;
+/// A few pages finish at once under load. Closing their connections would use up the local ports.
+const IDLE_CONNECTIONS_MAX: usize = 256;
 /// Servers close idle connections after as little as two seconds. A request that crosses this
 /// would fail, and not every request can be repeated.
 const REUSE_WITHIN: Duration = Duration::from_secs(1);

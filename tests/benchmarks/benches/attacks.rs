@@ -1,4 +1,5 @@
 //! Attacks the proxy, nginx and Caddy from 50 addresses, and measures an upload from a distance.
+//! skep's proxy has the limits of a node with 512 MB.
 //!
 //! `deploy/dev/bench attacks` runs it. It needs nginx, caddy and python3 in the PATH.
 //!
@@ -8,19 +9,16 @@
 //!   prints them (default: all, and four mixtures). If it is empty, only the upload is measured.
 //! - `SKEP_BENCH_SEED`: the seed of the first attack (default: 1).
 
-use benchmarks::proxies::{self, Proxy, Site};
+use benchmarks::proxies::{self, PUBLIC_NETWORK, Proxy, Site};
 use benchmarks::{Results, Unit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::Duration;
 use tests::cluster::WAIT_LIMIT;
-use tests::domains::curl;
 use tests::torture::number;
 
 const ATTACKS_SCRIPT: &[u8] = include_bytes!("../../../agent/proxy/tests/proxy/attacks.py");
 const DELAY_SCRIPT: &[u8] = include_bytes!("delay.py");
-/// These addresses are not local. They exist only on the client's host.
-const PUBLIC_NETWORK: &str = "198.51.100";
 const SAMPLE_PERIOD: Duration = Duration::from_secs(2);
 
 fn main() {
@@ -117,14 +115,8 @@ fn prepare_client(site: &Site<'_>) {
     site.client.write_file("/root/delay.py", DELAY_SCRIPT);
     site.client.shell("truncate -s 32M upload").ok();
 
-    let network = format!("{PUBLIC_NETWORK}.0/24");
-    let own_addresses = format!("ip route add local {network} dev lo");
-    let way_back = format!("ip route add {network} via {}", site.client.address());
-    site.client.shell(&own_addresses).ok();
-    site.node.shell(&way_back).ok();
-
-    let from_outside = format!("--insecure --interface {PUBLIC_NETWORK}.100");
-    curl(site.client, site.node, "https://site.local", &from_outside).ok();
+    site.add_public_addresses();
+    site.set_memory(512);
 }
 
 fn measure_upload(site: &Site<'_>, proxy: &Proxy<'_>, results: &mut Results) {

@@ -5,6 +5,8 @@ use tests::domains::curl;
 use tests::hosts::{Daemon, Host, Lab};
 use tests::images::Image;
 
+/// These addresses are not local. They exist only on the client's host.
+pub const PUBLIC_NETWORK: &str = "198.51.100";
 const TICKS_PER_SECOND: f64 = 100.0;
 
 const STACK: &str = "
@@ -13,6 +15,12 @@ services:
     image: application:1
     x-domain: {name: site.local, port: 80, allow: [all]}
     deploy: {placement: {constraints: [node.hostname==rasp2]}}";
+
+/// The application is a script, which runs with the node's Python.
+const STACK_OF_SCRIPT: &str = "
+    entrypoint: [/usr/bin/python3, /application.py, application, '80']
+    ulimits: {nofile: 16384}
+    volumes: ['/usr:/usr:ro', '/lib:/lib:ro', '/lib64:/lib64:ro', '/srv/application.py:/application.py:ro']";
 
 /// The application answers with 1 KiB. It also has a picture, a large file, a path at which
 /// requests wait, and one that answers only after it has read the whole body.
@@ -32,18 +40,21 @@ http {
     }
 }";
 
-/// The number of connections is that of Debian's configuration. Only root reaches the task.
+/// It may have more connections than skep's proxy. Only root reaches the task.
 const NGINX: &str = "daemon off; user root; pid /root/nginx.pid; error_log stderr emerg;
-events { worker_connections 768; }
+worker_rlimit_nofile 16384;
+events { worker_connections 16384; }
 http {
+    map $http_upgrade $connection_header { default upgrade; '' ''; }
     access_log off; keepalive_requests 1000000; client_max_body_size 0; proxy_max_temp_file_size 0;
     client_body_temp_path /tmp/nginx-bodies;
-    upstream task { server TASK:80; keepalive 64; keepalive_requests 1000000; }
+    upstream task { server TASK:80; keepalive 1024; keepalive_requests 1000000; }
     server {
         listen 8443 ssl http2; ssl_protocols TLSv1.3;
         ssl_certificate /root/site.pem; ssl_certificate_key /root/site.key;
         location / {
-            proxy_pass http://task; proxy_http_version 1.1; proxy_set_header Connection '';
+            proxy_pass http://task; proxy_http_version 1.1;
+            proxy_set_header Connection $connection_header; proxy_set_header Upgrade $http_upgrade;
             proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr;
             proxy_set_header X-Forwarded-Proto $scheme;
         }
@@ -114,9 +125,18 @@ pub fn lab(name: &str, hosts: usize) -> Lab {
 
 impl<'a> Site<'a> {
     pub fn deploy(lab: &'a Lab, client: &'a Host) -> Site<'a> {
+        Site::deploy_stack(lab, client, STACK)
+    }
+
+    pub fn deploy_script(lab: &'a Lab, client: &'a Host, script: &[u8]) -> Site<'a> {
+        lab.host(2).write_file("/srv/application.py", script);
+        Site::deploy_stack(lab, client, &format!("{STACK}{STACK_OF_SCRIPT}"))
+    }
+
+    fn deploy_stack(lab: &'a Lab, client: &'a Host, stack: &str) -> Site<'a> {
         let node = lab.host(2);
         node.load_image(&application(node).archive());
-        lab.host(1).write_file("/root/site.yml", STACK.as_bytes());
+        lab.host(1).write_file("/root/site.yml", stack.as_bytes());
         skep(lab, "stack deploy -c /root/site.yml bench").ok();
 
         let authority = skep(lab, "domain ca").ok();
@@ -140,6 +160,30 @@ impl<'a> Site<'a> {
         };
         site.wait_for_answer(443);
         site
+    }
+
+    /// Gives the client the addresses of [`PUBLIC_NETWORK`].
+    pub fn add_public_addresses(&self) {
+        let network = format!("{PUBLIC_NETWORK}.0/24");
+        let own_addresses = format!("ip route add local {network} dev lo");
+        let way_back = format!("ip route add {network} via {}", self.client.address());
+        self.client.shell(&own_addresses).ok();
+        self.node.shell(&way_back).ok();
+
+        let from_outside = format!("--insecure --interface {PUBLIC_NETWORK}.100");
+        curl(self.client, self.node, "https://site.local", &from_outside).ok();
+    }
+
+    /// Starts skep's proxy again, with the limits for a node of this size.
+    pub fn set_memory(&self, mebibytes: u64) {
+        let script = format!(
+            "sed 's/^MemTotal:.*/MemTotal: {} kB/' /proc/meminfo >/root/meminfo-{mebibytes}
+            mount --bind /root/meminfo-{mebibytes} /proc/meminfo
+            kill $(pgrep -f 'serve-domain[s]')",
+            mebibytes << 10
+        );
+        self.node.shell(&script).ok();
+        self.wait_for_answer(443);
     }
 
     /// Runs the proxy with this name during the measurement.
