@@ -470,6 +470,21 @@ fn tests_on_simulated_hosts_are_ignored_by_default() {
     check(violations.into_iter());
 }
 
+#[test]
+fn every_promise_about_security_names_a_test() {
+    let page = fs::read_to_string(root().join("SECURITY.md")).expect("the file exists");
+    let files = files();
+    let rows = page.lines().filter(|it| it.starts_with("| ")).skip(1);
+
+    check(rows.filter_map(|row| {
+        let name = row.rsplit('`').nth(1).unwrap_or_default();
+        let function = format!("fn {name}()");
+
+        let exists = files.iter().any(|it| it.text.contains(&function));
+        (!exists).then(|| format!("SECURITY.md: there is no test `{name}`"))
+    }));
+}
+
 /// Otherwise a renamed test would silently leave its area out of `deploy/test`.
 #[test]
 fn the_listed_tests_exist() {
