@@ -222,8 +222,6 @@ impl Offline {
 
         let inputs = self.restarts.poll(worker, now);
 
-        // This comes before the stored map is loaded, which would start the proxy.
-
         let was_offline = self.status.borrow().is_some();
         if !was_offline {
             self.go_offline(worker, configs);
