@@ -7,8 +7,8 @@ use crate::engine::mount_namespace::on_own_thread;
 use agent_core::container::OperationFailure;
 use common::container::sockets::control_sockets;
 use common::container::{Access, ContainerSpec, Mount};
-use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The read-only mounts of a task that look harmless, and the sockets that they must not lead to.
 #[derive(Debug, Clone)]
@@ -34,29 +34,66 @@ impl ReadOnlyCheck {
         (!sources.is_empty()).then_some(ReadOnlyCheck { sources, sockets })
     }
 
+    /// Fails if a mount leads to a socket, or if that can't be ruled out.
     pub(crate) async fn run(&self) -> Result<(), OperationFailure> {
-        let check = self.clone();
+        for source in &self.sources {
+            let path = source.clone();
+            let sockets = self.sockets.clone();
+            let found = on_own_thread(move || find_socket(&path, &sockets));
 
-        // A path that hangs is on a network file system, which has none of these sockets.
-        match on_own_thread(move || Ok(check.find_problem())).await {
-            Ok(Some(detail)) => Err(OperationFailure::Refused { detail }),
-            Ok(None) | Err(_) => Ok(()),
+            let source = source.display();
+            let detail = match found.await {
+                Ok(None) => continue,
+                Ok(Some(socket)) => format!(
+                    "the mount of {source} can't be read-only, because it leads to the socket {}. \
+                     Mount /var/run/docker.sock instead, or remove `:ro`",
+                    socket.display()
+                ),
+                Err(error) => format!("cannot see where {source} leads: {error}"),
+            };
+            return Err(OperationFailure::Refused { detail });
         }
+        Ok(())
     }
+}
 
-    fn find_problem(&self) -> Option<String> {
-        let sockets: Vec<PathBuf> = self.sockets.iter().flat_map(fs::canonicalize).collect();
+/// Returns the socket that `source` is or contains, after following all symlinks.
+fn find_socket(source: &Path, sockets: &[PathBuf]) -> io::Result<Option<PathBuf>> {
+    let resolved = match fs::canonicalize(source) {
+        // Docker creates an empty directory there, or reports the missing path itself.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => other?,
+    };
 
-        self.sources.iter().find_map(|source| {
-            let resolved = fs::canonicalize(source).ok()?;
-            let socket = sockets.iter().find(|it| it.starts_with(&resolved))?;
+    let mut existing = sockets.iter().flat_map(fs::canonicalize);
+    Ok(existing.find(|it| it.starts_with(&resolved)))
+}
 
-            Some(format!(
-                "the mount of {} can't be read-only, because it leads to the socket {}. Mount \
-                 /var/run/docker.sock instead, or remove `:ro`",
-                source.display(),
-                socket.display()
-            ))
-        })
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::symlink;
+
+    #[tokio::test]
+    async fn a_mount_is_refused_unless_it_is_known_to_lead_to_no_socket() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name);
+        fs::write(path("socket"), "").unwrap();
+        fs::create_dir(path("harmless")).unwrap();
+        symlink("socket", path("link")).unwrap();
+        symlink("loop", path("loop")).unwrap();
+
+        for (source, is_allowed) in [
+            ("harmless", true),
+            ("missing", true),
+            ("link", false),
+            ("loop", false),
+        ] {
+            let check = ReadOnlyCheck {
+                sources: vec![path(source)],
+                sockets: vec![path("socket")],
+            };
+            assert_eq!(check.run().await.is_ok(), is_allowed, "{source}");
+        }
     }
 }
