@@ -243,7 +243,7 @@ fn describe_exit(code: i64, out_of_memory: bool) -> String {
     if out_of_memory {
         format!("out of memory: killed by the kernel at its memory limit (exit {code})")
     } else {
-        format!("task: non-zero exit ({code})")
+        format!("exited with code {code}")
     }
 }
 

@@ -23,7 +23,7 @@ pub struct TaskMove {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedMove {
     pub at: Timestamp,
-    /// A text such as `web.3 on rasp2: task: non-zero exit (1)`.
+    /// A text such as `web.3 on rasp2: exited with code 1`.
     pub reason: String,
 }
 

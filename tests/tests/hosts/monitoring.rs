@@ -69,7 +69,7 @@ fn events_name_their_author_and_survive_the_leader() {
     );
     let all = host.shell("skep events --since 1h").ok();
     assert!(
-        all.contains("replicas 1 -> 2") && all.contains("non-zero exit (3)"),
+        all.contains("replicas 1 -> 2") && all.contains("exited with code 3"),
         "{all}"
     );
     assert!(

@@ -50,7 +50,7 @@ fn a_scheduled_job_runs_keeps_its_logs_and_reports_a_failure() {
     assert!(
         host.shell("skep cron run backup")
             .refused()
-            .contains("non-zero exit (1)")
+            .contains("exited with code 1")
     );
     assert!(
         host.shell("skep logs backup 2>&1")

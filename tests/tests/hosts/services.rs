@@ -115,7 +115,7 @@ fn removed_containers_are_replaced() {
         .ok();
     lab.wait_for("the failed task shows its exit code", WAIT_LIMIT, || {
         tasks(manager, "once").iter().any(|it| {
-            text(it, "CurrentState").starts_with("Failed") && text(it, "Error").contains("(7)")
+            text(it, "CurrentState").starts_with("Failed") && text(it, "Error").contains("code 7")
         })
     });
     manager.skep(&["service", "rm", "web", "once"]).ok();

@@ -169,7 +169,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     assert!(all_run(manager, "box:1"), "{:?}", tasks(manager, "web"));
     assert_eq!(state(manager), "rollback_completed");
     assert!(
-        message(manager).contains("task: non-zero exit (1)"),
+        message(manager).contains("exited with code 1"),
         "{}",
         message(manager)
     );
@@ -193,7 +193,7 @@ fn a_failed_update_keeps_or_restores_the_old_version() {
     });
     assert!(all_run(observer, "box:1"), "{:?}", tasks(observer, "web"));
     assert!(
-        message(observer).contains("task: non-zero exit (2)"),
+        message(observer).contains("exited with code 2"),
         "{}",
         message(observer)
     );
@@ -314,9 +314,9 @@ fn jobs_run_until_all_tasks_are_completed() {
 
     let flags = [&job[..], &["bad", "--restart-condition", "none"]].concat();
     let refused = create(manager, &flags, &["box:1", "exit", "3"]).refused();
-    assert!(refused.contains("task: non-zero exit (3)"), "{refused}");
+    assert!(refused.contains("exited with code 3"), "{refused}");
     lab.wait_for("all tasks have failed", WAIT_LIMIT, || {
-        let failed = |it: &Value| text(it, "Error").contains("non-zero exit (3)");
+        let failed = |it: &Value| text(it, "Error").contains("exited with code 3");
         tasks(manager, "bad").iter().filter(|it| failed(it)).count() == 3
     });
     let listed = rows(manager, &["service", "ls"]);

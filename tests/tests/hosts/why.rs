@@ -271,7 +271,7 @@ fn the_log_of_the_first_failure_outlasts_a_crash_loop() {
     lab.wait_for("more failures than the history has", 4 * WAIT_LIMIT, || {
         host.shell("skep events")
             .stdout
-            .matches("non-zero exit")
+            .matches("exited with code")
             .count()
             >= 7
     });

@@ -306,7 +306,7 @@ fn no_needless_probes() {
         "restart; listing; listed 1=starting; all 1=run; event 1 died:1; probed 1 1 healthy",
         expect![[r#"
             all 1=run: report 1 Starting "health check: no success yet", probe 1 #1 in 5 s
-            event 1 died:1: report 1 Failed (task: non-zero exit (1))"#]],
+            event 1 died:1: report 1 Failed (exited with code 1)"#]],
     );
 }
 

@@ -192,7 +192,7 @@ fn exit_states() {
         expect![[r#"
             all 1=run 2=run 3=run 4=run 5=stop: report 1 Running, report 2 Running, report 3 Running, report 4 Running, report 5 Running, stop 5
             event 1 died:0: report 1 Complete
-            event 2 died:1: report 2 Failed (task: non-zero exit (1))
+            event 2 died:1: report 2 Failed (exited with code 1)
             event 3 died:137!: report 3 Failed (out of memory: killed by the kernel at its memory limit (exit 137))
             event 4 removed: report 4 Failed (its container was removed from outside)
             event 5 died:143: report 5 Shutdown"#]],
@@ -203,7 +203,7 @@ fn exit_states() {
          done 1 stopped",
         expect![[r#"
             all 1=run: report 1 Running
-            event 1 died:3: report 1 Failed (task: non-zero exit (3))
+            event 1 died:3: report 1 Failed (exited with code 3)
             event 1 started: stop 1"#]],
     );
 }
@@ -377,7 +377,7 @@ fn restarts_of_the_machine_and_the_engine() {
     // Only the agent restarted: the exit code is reported.
     check(
         "restart; listing; listed 1=exited:255; all 1=run",
-        expect!["all 1=run: report 1 Failed (task: non-zero exit (255))"],
+        expect!["all 1=run: report 1 Failed (exited with code 255)"],
     );
     check(
         "restart; listing; listed 1=running; all 1=run; engine-lost; event 1 died:137; listing;

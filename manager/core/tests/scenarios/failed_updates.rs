@@ -43,7 +43,7 @@ fn a_failed_update_is_rolled_back() {
             next plan in 600000 ms
             --
             next plan in 599999 ms
-            web rolled back from 2 to 1: 1 of 3 tasks failed: task: non-zero exit (1)
+            web rolled back from 2 to 1: 1 of 3 tasks failed: exited with code 1
             web.1 on a new
             web.2 on a remove
             --
@@ -97,7 +97,7 @@ fn a_failed_update_pauses_and_keeps_the_other_tasks() {
             next plan in 600000 ms
             --
             next plan in 999 ms
-            web paused: 1 of 3 tasks failed: task: non-zero exit (1)
+            web paused: 1 of 3 tasks failed: exited with code 1
             web.2 on a remove
             --
             web.1 on a new
@@ -233,7 +233,7 @@ fn a_manual_rollback_skips_the_version_that_failed() {
             next plan in 5000 ms
             --
             next plan in 599999 ms
-            web rolled back from 3 to 2: 1 of 1 tasks failed: task: non-zero exit (1)
+            web rolled back from 3 to 2: 1 of 1 tasks failed: exited with code 1
             web.1 on a new web:4
             web.1 on a shutdown
             --
@@ -292,13 +292,13 @@ fn a_version_that_never_worked_is_no_rollback_target() {
             next plan in 5000 ms
             --
             next plan in 599999 ms
-            web rolled back from 2 to 1: 1 of 1 tasks failed: task: non-zero exit (1)
+            web rolled back from 2 to 1: 1 of 1 tasks failed: exited with code 1
             web.1 on a new
             --
             next plan in 5000 ms
             --
             next plan in 4999 ms
-            web rollback_paused: 1 of 1 tasks failed: task: non-zero exit (1)
+            web rollback_paused: 1 of 1 tasks failed: exited with code 1
             --
             next plan in 599999 ms
             web.1 on a new bad:2
@@ -306,7 +306,7 @@ fn a_version_that_never_worked_is_no_rollback_target() {
             next plan in 5000 ms
             --
             next plan in 4999 ms
-            web paused: 1 of 1 tasks failed: task: non-zero exit (1)
+            web paused: 1 of 1 tasks failed: exited with code 1
         "#]],
     );
 }
@@ -341,7 +341,7 @@ fn no_rollback_to_a_port_that_another_service_publishes_now() {
             next plan in 4999 ms
             --
             next plan in 4999 ms
-            web paused: 1 of 1 tasks failed: task: non-zero exit (1)
+            web paused: 1 of 1 tasks failed: exited with code 1
         "#]],
     );
 }

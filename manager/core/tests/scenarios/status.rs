@@ -73,10 +73,10 @@ fn a_service_has_failed_if_its_tasks_are_not_restarted() {
          plan
          status web",
         expect![[r#"
-            0 of 1, progressing: web.1: failed on a: task: non-zero exit (1)
-              web.1: failed on a (task: non-zero exit (1))
-            0 of 1, failed: web.1 failed and is not restarted: task: non-zero exit (1)
-              web.1: failed on a (task: non-zero exit (1))
+            0 of 1, progressing: web.1: failed on a: exited with code 1
+              web.1: failed on a (exited with code 1)
+            0 of 1, failed: web.1 failed and is not restarted: exited with code 1
+              web.1: failed on a (exited with code 1)
         "#]],
     );
 }
@@ -144,10 +144,10 @@ fn a_job_returns_the_exit_code_of_its_process_and_runs_again_after_an_update() {
         expect![[r#"
             0 of 1, progressing: once.1: running on a
               once.1: running on a ()
-            0 of 1, failed with exit code 1: once.1 failed and is not restarted: task: non-zero exit (1)
-              once.1: failed on a (task: non-zero exit (1))
-            0 of 1, progressing: once.1: failed on a: task: non-zero exit (1)
-              once.1: failed on a (task: non-zero exit (1))
+            0 of 1, failed with exit code 1: once.1 failed and is not restarted: exited with code 1
+              once.1: failed on a (exited with code 1)
+            0 of 1, progressing: once.1: failed on a: exited with code 1
+              once.1: failed on a (exited with code 1)
             1 of 1, converged
               once.1: complete on a ()
             0 of 1, progressing: once.1: complete on a
@@ -215,15 +215,15 @@ fn a_failed_update_is_a_failure_of_its_command_only() {
         expect![[r#"
             1 of 1, progressing: web.1: assigned on a
               web.1: assigned on a ()
-            web paused: 1 of 1 tasks failed: task: non-zero exit (1)
-            0 of 1, failed: update paused: 1 of 1 tasks failed: task: non-zero exit (1); `skep service rollback web` undoes it
-              web.1: failed on a (task: non-zero exit (1))
+            web paused: 1 of 1 tasks failed: exited with code 1
+            0 of 1, failed: update paused: 1 of 1 tasks failed: exited with code 1; `skep service rollback web` undoes it
+              web.1: failed on a (exited with code 1)
             0 of 1, failed: another command replaced version 1 of the service by version 2 (see `skep service history`)
-              web.1: failed on a (task: non-zero exit (1))
-            0 of 1, failed: update paused: 1 of 1 tasks failed: task: non-zero exit (1); `skep service rollback web` undoes it
-              web.1: failed on a (task: non-zero exit (1))
-            0 of 1, progressing: web.1: failed on a: task: non-zero exit (1)
-              web.1: failed on a (task: non-zero exit (1))
+              web.1: failed on a (exited with code 1)
+            0 of 1, failed: update paused: 1 of 1 tasks failed: exited with code 1; `skep service rollback web` undoes it
+              web.1: failed on a (exited with code 1)
+            0 of 1, progressing: web.1: failed on a: exited with code 1
+              web.1: failed on a (exited with code 1)
         "#]],
     );
 }

@@ -210,7 +210,7 @@ fn a_failed_move_keeps_the_old_task_and_is_not_repeated() {
     assert!(cluster.why("web").is_empty());
     expect![[r#"
         [
-            "service web is spread unevenly: cannot move web.3 on rasp3: task: non-zero exit (1)",
+            "service web is spread unevenly: cannot move web.3 on rasp3: exited with code 1",
         ]
     "#]]
     .assert_debug_eq(&cluster.problems("unbalanced"));

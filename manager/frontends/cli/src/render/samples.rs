@@ -318,7 +318,7 @@ pub(crate) fn task(id: u64, slot: u32, state: TaskState, since: u64) -> TaskView
 pub(crate) fn history() -> Vec<TaskView> {
     let mut failed = task(1, 1, TaskState::Failed, 700);
     failed.desired = DesiredState::Shutdown;
-    failed.remark = "task: non-zero exit (1)".to_owned();
+    failed.remark = "exited with code 1".to_owned();
     let mut rejected = task(2, 1, TaskState::Rejected, 400);
     rejected.desired = DesiredState::Shutdown;
     rejected.node_name = "rasp12".to_owned();

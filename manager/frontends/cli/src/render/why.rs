@@ -219,6 +219,6 @@ mod tests {
         };
 
         assert!(is_repeated(&refused(40_123), &refused(51_007)));
-        assert!(!is_repeated("non-zero exit (1)", "non-zero exit (137)"));
+        assert!(!is_repeated("exited with code 1", "exited with code 137"));
     }
 }
