@@ -131,7 +131,7 @@ impl NodeForecast {
         let downtime = minor.iter().map(|it| it.outcome.downtime()).max();
         let downtime = downtime.filter(|it| !it.is_zero()).map(rounded_up);
         match (notable.len(), downtime) {
-            (0, None) => lines.push("everything keeps running".to_owned()),
+            (0, None) => lines.push("no running service is affected".to_owned()),
             (0, Some(time)) => lines.push(format!("everything is back within {time}")),
             (1..=SUMMARY_EFFECTS_MAX, None) => {}
             (1..=SUMMARY_EFFECTS_MAX, Some(time)) => {

@@ -17,7 +17,6 @@ use crate::status::ClusterView;
 use crate::status::network::separated_managers;
 use budget::{Budget, Exhausted};
 use common::forecast::{Affected, Effect, Forecast, NodeForecast, QuorumOutcome};
-use common::status::problem::ProblemKind;
 use common::{NodeId, Stamp};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -107,7 +106,7 @@ pub fn of_node(cluster: &ClusterCopy, node: NodeId) -> Forecast {
     examine(cluster, &[node], &mut Budget::for_command())
 }
 
-/// Returns a warning for all that one failure keeps down after these changes, but not before.
+/// Returns a warning for all that survives any one failure now, but not after these changes.
 /// There are none if the cluster is too large for the comparison.
 pub fn warnings(cluster: &ClusterCopy, changes: Vec<Change>) -> Vec<String> {
     if changes.is_empty() || cluster.state.node_count() == 1 {
@@ -143,20 +142,13 @@ pub fn warnings(cluster: &ClusterCopy, changes: Vec<Change>) -> Vec<String> {
 fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<String> {
     let cause = effect.outcome.cause()?;
     let subject = &effect.subject;
-    let is_new = match subject {
-        Affected::Service(name) => before.service_named(name.as_str()).is_none(),
-        Affected::Address(_) => false,
-    };
 
-    // The real deployment may choose another node for a new service, such as one without a manager.
-    let node = if !is_new || cause.kind == ProblemKind::Quorum {
-        failure.node.as_str()
-    } else if cause.caused_by.is_none() {
-        "its node"
-    } else {
-        return None;
-    };
+    // Most new services have data on one node. That is normal, and `skep status` shows it.
+    if let Affected::Service(name) = subject {
+        before.service_named(name.as_str())?;
+    }
 
+    let node = &failure.node;
     let cause = cause.text();
     Some(format!(
         "after this change, {subject} stays down if {node} fails: {cause}"

@@ -28,7 +28,7 @@ fn stateless_services_continue_or_return() {
         expect![[r#"
             a: everything is back within 40 seconds
             b: everything is back within 55 seconds
-            c: everything keeps running
+            c: no running service is affected
         "#]],
     );
 }
@@ -316,9 +316,7 @@ fn a_change_warns_only_if_more_stays_down() {
     );
     with_three_managers(
         "forecast create db replicas=1 volume=/srv/db",
-        expect![[r#"
-            after this change, db stays down if its node fails: bind mount /srv/db is only there
-        "#]],
+        expect![[""]],
     );
 }
 

@@ -60,6 +60,13 @@ pub(super) fn with_data_without_leader(
     volume: &VolumeName,
 ) -> Problem {
     match cluster.view().with_draft(|it| copied_group(it, volume)) {
+        // That command needs another manager.
+        Ok(_) if cluster.managers.voters.len() > 1 => Problem {
+            summary:
+                "it has a standby, but no leader can fail it over until you run `skep recover`"
+                    .to_owned(),
+            ..no_leader(&service.spec.name)
+        },
         Ok(_) => no_leader(&service.spec.name),
         Err(uncopied) => with_remedies(cluster, service, only_there(&uncopied)),
     }

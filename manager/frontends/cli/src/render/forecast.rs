@@ -134,7 +134,7 @@ mod tests {
 
         let expected = "
 IF THIS FAILS   THEN
-rasp1           everything keeps running
+rasp1           no running service is affected
                 nothing can be deployed or moved
                 until it is back
 ";
