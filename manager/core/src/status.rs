@@ -29,6 +29,7 @@ mod task;
 pub mod thefts;
 mod volume_views;
 mod volumes;
+mod waiting;
 mod writers;
 
 pub use backups::{FailureDetail, backup_status};
@@ -44,6 +45,7 @@ pub use snapshots::snapshots;
 pub use task::task;
 pub use volume_views::volume_views;
 pub use volumes::{changed_volume_locations, volume_locations};
+pub use waiting::awaited;
 
 use crate::planner::draft::Draft;
 use crate::planner::pending_reason::PendingReason;

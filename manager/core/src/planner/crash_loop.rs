@@ -2,11 +2,12 @@
 //! tasks at growing intervals. It is derived from the slot's history, as is the first failure.
 
 use crate::planner::scheduler::stack_affinity;
-use crate::state::primaries;
+use crate::state::{State, primaries};
 use common::node::{Availability, Node};
 use common::service::Service;
-use common::task::{DesiredState, Failure, Task};
+use common::task::{DesiredState, Failure, Slot, Task};
 use common::{NodeId, Timestamp};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The back-off begins after so many failures in a row. Slots keep more tasks as history.
@@ -83,6 +84,28 @@ pub(crate) fn next_start<'a>(
         .map(|(interval, factor)| interval * factor)
         .min()?;
     Some(last.created.at + doubled.min(INTERVAL_MAX))
+}
+
+/// Returns the last task that has ended in a crash loop of the service's current spec.
+pub(crate) fn last_failure<'a>(
+    state: &'a State,
+    service: &Service,
+    now: Timestamp,
+) -> Option<&'a Task> {
+    let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
+    for task in state.tasks_of(service.id) {
+        if task.template == service.template && !task.is_live() {
+            slots.entry(task.slot).or_default().push(task);
+        }
+    }
+
+    slots.into_values().find_map(|mut history| {
+        history.sort_by_key(|it| (it.created.at, it.id));
+        let next = next_start(service, &history, |it| state.node(it).map(|it| &**it))?;
+
+        let last = *history.last()?;
+        (now < next + STABLE_AFTER).then_some(last)
+    })
 }
 
 /// Returns the first of the crashes in a row that end with the task `last`. It often has the cause,

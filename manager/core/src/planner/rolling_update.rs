@@ -8,7 +8,7 @@
 
 mod outcome;
 
-pub(crate) use outcome::fail_updates_without_image;
+pub(crate) use outcome::{fail_updates_without_image, is_image_unavailable};
 
 use crate::planner::draft::Draft;
 use crate::planner::orchestrator::slot::{self, LiveTask, SlotView};

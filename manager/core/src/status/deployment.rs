@@ -9,9 +9,9 @@ use crate::state::lookup::{self, NotFound};
 use common::Name;
 use common::service::{Service, ServicePhase};
 use common::stack::ServiceRevision;
-use common::status::Progress;
 use common::status::problem::{Problem, ProblemKind, Subject};
 use common::status::stack::DeploymentView;
+use common::status::{Progress, ServiceStatus};
 
 /// The step of a deployment that a client waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,7 +122,7 @@ pub fn watch<'a>(view: ClusterView<'a>, step: &WatchedStep) -> Result<StepStatus
         services.push((&**service, Goal::from(*revision)));
     }
 
-    let mut progress = combined_progress(view, services.iter().copied());
+    let mut progress = combined_progress(view, services.iter().copied(), super::awaited);
     // The stack has only the services of its files when the client reports the success.
     if progress == Progress::Converged && !jobs.is_empty() {
         let reason = "the job of the migration is being removed".to_owned();
@@ -185,7 +185,11 @@ fn unfinished(progress: Progress) -> Progress {
 /// Returns the progress of the deployment's jobs together.
 pub(crate) fn jobs(view: ClusterView<'_>, deployment: &Deployment) -> Progress {
     let jobs = view.state.jobs_of(deployment);
-    combined_progress(view, jobs.into_iter().map(|job| (&**job, Goal::Spec)))
+    combined_progress(
+        view,
+        jobs.into_iter().map(|job| (&**job, Goal::Spec)),
+        super::service,
+    )
 }
 
 /// Returns the progress of the services that still run what the rollout gave them, or that have
@@ -206,7 +210,7 @@ pub(crate) fn rollout(view: ClusterView<'_>, revisions: &[ServiceRevision]) -> P
 
         is_current.then_some((&**service, Goal::from(*revision)))
     });
-    combined_progress(view, services)
+    combined_progress(view, services, super::service)
 }
 
 /// Returns what a user must know about a deployment, as long as it has a job.
@@ -293,9 +297,10 @@ fn failed_rollback(view: ClusterView<'_>, stack: &Name, reason: &StopReason) -> 
 fn combined_progress<'a>(
     view: ClusterView<'_>,
     services: impl Iterator<Item = (&'a Service, Goal)>,
+    status_of: fn(ClusterView<'_>, &Service, Goal) -> ServiceStatus,
 ) -> Progress {
     let statuses: Vec<_> = services
-        .map(|(service, goal)| (service, super::service(view, service, goal)))
+        .map(|(service, goal)| (service, status_of(view, service, goal)))
         .collect();
     let progress: Vec<(&str, &Progress)> = statuses
         .iter()

@@ -22,9 +22,9 @@ use common::status::problem::{
     ClusterStatus, HealthCount, Problem, ProblemKind, Severity, Subject,
 };
 use common::status::{Progress, RemedyAction, ServiceStatus};
-use common::task::{Slot, Task, TaskState};
+use common::task::{Task, TaskState};
 use common::{Name, Timestamp, Version};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Nodes renew their certificates at least 18 days before they expire.
@@ -463,7 +463,7 @@ pub(super) fn of_progress(
             ProblemKind::Unhealthy,
             format!("service {name} is unhealthy"),
         )
-    } else if is_in_crash_loop(view, service) {
+    } else if crash_loop::last_failure(view.state, service, view.now.at).is_some() {
         let summary = format!("service {name} keeps failing, and {tasks}");
         (ProblemKind::CrashLoop, summary)
     } else if status.running < status.desired && !is_job && !is_starting(view, service) {
@@ -679,24 +679,6 @@ fn is_in_slow_step(view: ClusterView<'_>, service: &Service, task: &Task) -> boo
         observed.state == TaskState::Starting && view.reported.other_writers(node).is_empty();
 
     gets_image || starts
-}
-
-fn is_in_crash_loop(view: ClusterView<'_>, service: &Service) -> bool {
-    let mut slots: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
-    let current = view
-        .state
-        .tasks_of(service.id)
-        .filter(|it| it.template == service.template);
-    for task in current.filter(|it| !it.is_live()) {
-        slots.entry(task.slot).or_default().push(task);
-    }
-
-    slots.into_values().any(|mut history| {
-        history.sort_by_key(|it| (it.created.at, it.id));
-        let next =
-            crash_loop::next_start(service, &history, |it| view.state.node(it).map(|it| &**it));
-        next.is_some_and(|it| view.now.at < it + crash_loop::STABLE_AFTER)
-    })
 }
 
 fn of_versions(view: ClusterView<'_>) -> Option<Problem> {

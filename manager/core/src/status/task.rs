@@ -13,6 +13,9 @@ use common::service::{RestartCondition, Service, TaskSpec};
 use common::status::TaskView;
 use common::task::{DesiredState, Observation, Task, TaskState};
 
+pub(super) const KEEPS_COMPLETING: &str =
+    r#"it keeps exiting with 0; if it should run once, set `restart: "no"`"#;
+
 pub fn task(view: ClusterView<'_>, task: &Task) -> TaskView {
     let state = view.state;
     let spec = state.task_spec(task);
@@ -136,7 +139,7 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
 
 /// Whether the task and an earlier one of its slot have ended soon, and without an error. Docker
 /// Compose runs a service without `restart` once, but a cluster keeps it running.
-fn keeps_completing(view: ClusterView<'_>, task: &Task) -> bool {
+pub(super) fn keeps_completing(view: ClusterView<'_>, task: &Task) -> bool {
     let has_completed_soon = |it: &Task| {
         let lifetime = it.status.since.at.since(it.ran.unwrap_or(it.created.at));
         it.status.state == TaskState::Complete
@@ -164,7 +167,7 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
         return failure.to_string();
     }
     if keeps_completing(view, task) {
-        return r#"it keeps exiting with 0; if it should run once, set `restart: "no"`"#.to_owned();
+        return KEEPS_COMPLETING.to_owned();
     }
     if let Some(overload) = view.reported.delaying_overload(task)
         && task.placement.node().is_some_and(|it| view.state.is_up(it))

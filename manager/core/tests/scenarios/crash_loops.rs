@@ -30,6 +30,24 @@ fn restarts_slow_down_until_a_task_is_stable() {
 }
 
 #[test]
+fn a_client_stops_waiting_for_a_crash_loop_but_the_cluster_keeps_trying() {
+    let after_crashes = |count: usize, command: &str| {
+        let crash = "advance 5s\nplan\nweb.1 running\nplan\nweb.1 failed\nplan\n";
+        let start = "node a\nservice web replicas=1 delay=5s\nplan\n";
+        let output = play(&format!("{start}{}{command}", crash.repeat(count)));
+        let status = output.lines().rfind(|it| it.contains(" of 1, "));
+        status.expect("it has a status").to_owned()
+    };
+
+    assert!(after_crashes(3, "status web 1").contains("progressing"));
+    assert!(after_crashes(4, "status web 1").contains("failed to start (exited with code 1)"));
+    assert!(after_crashes(4, "status web").contains("progressing"));
+
+    let recovery = "advance 20s\nplan\nweb.1 running\nplan\nadvance 1s\nstatus web 1";
+    assert!(after_crashes(4, recovery).contains("converged"));
+}
+
+#[test]
 fn a_task_that_takes_its_nodes_down_is_not_passed_on_at_once() {
     // The node may fail while the task is still starting.
     for start in ["web.1 running\nplan", "plan"] {

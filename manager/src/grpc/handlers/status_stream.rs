@@ -130,7 +130,7 @@ fn observe_services(view: ClusterView<'_>, goals: &[(&Service, Goal)]) -> Vec<Ob
         };
         services.push(ObservedService {
             name: service.spec.name.to_string(),
-            status: status::service(view, service, *goal),
+            status: status::awaited(view, service, *goal),
             tasks,
         });
     }

@@ -10,7 +10,7 @@ use crate::planner::update_policy::{FailedTask, last_progress_at, policy};
 use crate::state::change::Change;
 use common::service::Service;
 use common::service::update::{FailureAction, Update, UpdateFailure, UpdateState};
-use common::task::{Failure, Slot, TaskState};
+use common::task::{Failure, Slot, Task, TaskState};
 use common::{TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -241,11 +241,11 @@ pub(crate) fn fail_updates_without_image(
         // In a global service, each node has its own slot, so one node's refusal says nothing about
         // the other nodes.
         let is_new = task.template == service.template && !service.spec.mode.is_per_node();
-        if !is_new || !update.state.is_under_way() || !is_image_unavailable(why) {
+        if !is_new || !update.state.is_under_way() {
             continue;
         }
 
-        if !images::is_retried_soon(draft, task) && failed.insert(service.id) {
+        if is_image_unavailable(draft, task, why) && failed.insert(service.id) {
             let image = service.spec.task.container.image.as_given().to_owned();
             let trouble = UpdateFailure::ImageUnavailable { image };
             fail(draft, service, update, trouble);
@@ -253,7 +253,8 @@ pub(crate) fn fail_updates_without_image(
     }
 }
 
-fn is_image_unavailable(why: &PendingReason) -> bool {
+/// Whether the waiting task can't get its image on any suitable node, and no retry is due soon.
+pub(crate) fn is_image_unavailable(draft: &Draft<'_>, task: &Task, why: &PendingReason) -> bool {
     let PendingReason::NoSuitableNode { refusals } = why else {
         return false;
     };
@@ -281,4 +282,5 @@ fn is_image_unavailable(why: &PendingReason) -> bool {
 
     refusals.iter().any(|(_, it)| lacks_image(it))
         && refusals.iter().all(|(_, it)| is_permanent(it))
+        && !images::is_retried_soon(draft, task)
 }

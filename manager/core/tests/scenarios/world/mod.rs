@@ -361,7 +361,7 @@ impl World {
             _ => panic!("no such goal: {goal:?}"),
         };
         let service = self.service(name);
-        let found = status::service(self.view(), service, goal);
+        let found = status::awaited(self.view(), service, goal);
         let ServiceStatus {
             converged,
             desired,
