@@ -157,7 +157,7 @@ impl Images {
         }
     }
 
-    /// Records images that a user has built or pushed as the newest ones with their tags.
+    /// Records images that a user has built or pulled as the newest ones with their tags.
     async fn record_builds(&self, names: &[String]) {
         for name in names.iter().filter_map(|it| it.parse::<ImageRef>().ok()) {
             match Box::pin(self.docker.move_tag(&name)).await {

@@ -97,12 +97,14 @@ pub enum Command {
     SkipRestorePoint {
         stack: Name,
     },
-    /// Ends the tasks of a stack, and keeps everything else.
+    /// Ends the tasks of these services of a stack, or of all, and keeps everything else.
     StopStack {
         stack: Name,
+        services: Vec<Name>,
     },
     StartStack {
         stack: Name,
+        services: Vec<Name>,
     },
     /// Removes stacks, but keeps their volumes.
     RemoveStacks {

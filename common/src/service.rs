@@ -571,7 +571,7 @@ impl Service {
     }
 
     /// Returns the number that the user has chosen for an ingress port, or else the assigned one.
-    fn published_number(&self, port: &Port) -> Option<u16> {
+    pub fn published_number(&self, port: &Port) -> Option<u16> {
         if let Some(chosen) = port.published {
             return Some(chosen);
         }

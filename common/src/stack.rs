@@ -54,6 +54,8 @@ pub struct ServicePlan {
     pub action: PlannedAction,
     /// Where the data of the service is after the deployment, as far as that changes.
     pub volumes: Vec<VolumeLocation>,
+    /// The variables that get new values, which no spec shows.
+    pub changed_variables: Vec<String>,
 }
 
 /// What a deployment does with a service.

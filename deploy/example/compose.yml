@@ -17,7 +17,7 @@ services:
     command: [web]
     ports: ["${PORT:-8000}:8000"]
     environment:
-      GREETING: ${GREETING:-Hello}
+      GREETING: Hello
       REPLICA: web.{{.Task.Slot}}
       NODE: "{{.Node.Hostname}}"
     configs: [{source: page, target: /page.html}]

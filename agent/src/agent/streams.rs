@@ -212,6 +212,10 @@ async fn with_images(
             Ok(()) => frame::Of::Complete(v1::Empty {}),
             Err(error) => frame::Of::Failure(error.to_string()),
         },
+        Request::PullImage(request) => match Box::pin(images.pull_for_user(request)).await {
+            Ok(()) => frame::Of::Complete(v1::Empty {}),
+            Err(error) => frame::Of::Failure(error.to_string()),
+        },
         Request::Logs(_)
         | Request::Examine(_)
         | Request::ListWriters(_)

@@ -1,9 +1,11 @@
 //! Pulls images from registries, with the logins that users have given to the cluster.
 
-use super::{Images, space::NoSpace};
+use super::{Images, PrefetchError, space::NoSpace};
 use crate::engine::docker::DigestError;
 use crate::engine::{OperationResult, PullProgress};
 use agent_core::container::{ImageRequest, OperationFailure};
+use common::container::ImageShare;
+use common::image::platform::Platform;
 use common::image::registry::RegistryCredentials;
 use common::image::{BadImage, ImageRef};
 use common::secret::Secret;
@@ -53,6 +55,27 @@ impl Images {
         }
     }
 
+    /// Pulls an image for `skep pull`. It then counts as the user's choice, so the next deployment
+    /// from this node rolls it out.
+    pub(crate) async fn pull_for_user(
+        &self,
+        wanted: v1::FindImageRequest,
+    ) -> Result<(), PrefetchError> {
+        let request = ImageRequest {
+            image: wanted.reference.parse()?,
+            platform: wanted.platform.map(Platform::try_from).transpose()?,
+            is_update: true,
+            share: ImageShare::Never,
+        };
+
+        let (progress, _) = mpsc::channel(1);
+        let pulled = self.pull(&request, wanted.login, progress).await;
+        pulled.map_err(PrefetchError::Copy)?;
+
+        self.record_builds(&[wanted.reference]).await;
+        Ok(())
+    }
+
     /// Returns `None` if the cluster has no login to the image's registry, or no manager responds.
     async fn login(&self, image: &ImageRef) -> Option<v1::SealedLogin> {
         let reference = image.full().to_owned();
@@ -71,6 +94,9 @@ impl Images {
     pub(crate) async fn find_digest(&self, request: v1::DigestRequest) -> frame::Of {
         match self.look_up_digest(request).await {
             Ok(digest) => frame::Of::ImageDigest(digest),
+            Err(LookupError::Registry(DigestError::Lookup(OperationFailure::NoSuchImage {
+                detail,
+            }))) => frame::Of::ImageDenied(detail),
             Err(error) => frame::Of::Failure(error.to_string()),
         }
     }

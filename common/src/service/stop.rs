@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct StopState {
     pub is_stopped: bool,
-    /// When the last stop has ended. For `depends_on`, earlier tasks do not count.
+    /// When a user last started it. Earlier tasks don't count for `depends_on` or a crash loop.
     pub started_at: Timestamp,
 }
 

@@ -137,10 +137,13 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
         Command::SkipRestorePoint { stack } => {
             requests::stacks::skip_restore_point(state, stack)?.into()
         }
-        Command::StopStack { stack } => {
-            Decision::with_risks_of(state, requests::stacks::stop_services(state, stack)?)
+        Command::StopStack { stack, services } => {
+            let changes = requests::stacks::stop_services(state, stack, services)?;
+            Decision::with_risks_of(state, changes)
         }
-        Command::StartStack { stack } => requests::stacks::start_services(state, stack)?.into(),
+        Command::StartStack { stack, services } => {
+            requests::stacks::start_services(state, stack, services)?.into()
+        }
         Command::RemoveStacks { stacks } => requests::stacks::remove(state, stacks)?.into(),
         Command::FollowRepository { source, keys } => {
             requests::git::follow(state, source.clone(), keys.clone())?.into()

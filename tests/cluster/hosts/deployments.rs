@@ -144,7 +144,7 @@ fn an_interrupted_deployment_can_be_watched_or_cancelled() {
     assert!(
         host.shell("skep stack watch shop")
             .ok()
-            .contains("Stack shop converged")
+            .contains("shop is running")
     );
     assert!(has_version(3));
 }

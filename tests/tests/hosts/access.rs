@@ -147,13 +147,11 @@ fn exec_and_run_work_in_scripts() {
     cluster.wait_until_worker("the process", "pgrep -fx 'sleep 4242'");
     client.kill_program("exec");
     cluster.wait_until_worker("the end of the process", "! pgrep -fx 'sleep 4242'");
-    let zeros = "skep run --rm -t shell:1 sh -c 'printf \"\\1\\0\\0\\0ab\"; printf cdefgh'";
+    let zeros = "skep run --rm -t --image shell:1 sh -c 'printf \"\\1\\0\\0\\0ab\"; printf cdefgh'";
     assert_eq!(cluster.shell(zeros).ok(), "\x01\0\0\0abcdefgh");
 
     let migrate = "'echo $COLOR $(cat /run/secrets/key -) >/data/done; echo migrated; exit 4'";
-    let done = cluster.shell(&format!(
-        "echo in | skep run --rm -i --like web sh -c {migrate}"
-    ));
+    let done = cluster.shell(&format!("echo in | skep run --rm web sh -c {migrate}"));
     assert_eq!(
         (done.code, done.stdout.as_str()),
         (4, "migrated\n"),
@@ -165,13 +163,13 @@ fn exec_and_run_work_in_scripts() {
     );
     assert_eq!(
         cluster
-            .shell("skep run --rm shell:1 sh -c 'echo first'")
+            .shell("skep run --rm --image shell:1 sh -c 'echo first'")
             .ok(),
         "first"
     );
     assert!(
         cluster
-            .shell("skep run --rm shell:1 nothing")
+            .shell("skep run --rm --image shell:1 nothing")
             .refused()
             .contains("nothing")
     );

@@ -58,7 +58,15 @@ fn a_stack_is_built_on_one_node_and_runs_on_all() {
         assert_eq!(containers(host, "shop_web").len(), 2, "{}", host.name());
     }
 
-    let build = ["build", "-t", "other:1", "--build-on", "rasp2", FOLDER];
+    let build = [
+        "image",
+        "build",
+        "-t",
+        "other:1",
+        "--build-on",
+        "rasp2",
+        FOLDER,
+    ];
     let id = host
         .skep(&[&build[..], &["-q", "--target", "program"]].concat())
         .ok();
@@ -104,7 +112,7 @@ fn a_base_can_have_a_digest_or_another_platform() {
     host.write_file("/root/app/Dockerfile", dockerfile.as_bytes());
     host.write_file("/root/token", b"for the build");
 
-    let build = "build -t app --build-on rasp2 /root/app";
+    let build = "image build -t app --build-on rasp2 /root/app";
     skep(&lab, build).refused();
     skep(&lab, &format!("{build} --secret id=token,src=/root/token")).ok();
 
@@ -136,7 +144,7 @@ fn each_node_runs_the_image_for_its_architecture() {
     ] {
         host.write_file(&format!("/root/app/{architecture}"), bits.as_bytes());
     }
-    let output = skep(&lab, "build -t app /root/app").ok();
+    let output = skep(&lab, "image build -t app /root/app").ok();
     assert_eq!(output.matches("Built app").count(), 2, "{output}");
     skep(
         &lab,
@@ -158,7 +166,7 @@ fn a_plain_build_needs_no_docker_command() {
     host.shell("mount --bind /bin/false $(command -v docker)")
         .ok();
 
-    let output = skep(&lab, "build -t app -t app:2 /root/app").ok();
+    let output = skep(&lab, "image build -t app -t app:2 /root/app").ok();
     assert!(output.contains("Using the classic builder"), "{output}");
 
     skep(&lab, "service create -q --name web app:2").ok();
@@ -178,7 +186,7 @@ fn a_build_is_cancelled_before_its_node_runs_out_of_memory() {
     host.write_file("/root/meminfo", b"MemAvailable:  50000 kB\n");
     let is_building = || host.run(&["pgrep", "-x", "testbox"]).is_ok();
     std::thread::scope(|scope| {
-        let build = scope.spawn(|| skep(&lab, "build /root/app").refused());
+        let build = scope.spawn(|| skep(&lab, "image build /root/app").refused());
         lab.wait_for("the build step runs", WAIT_LIMIT, is_building);
         host.run(&["mount", "--bind", "/root/meminfo", "/proc/meminfo"])
             .ok();

@@ -104,7 +104,7 @@ fn a_project_is_taken_over_with_its_images_and_anonymous_volumes() {
         .refused();
     assert!(elsewhere.contains("would use /root/report"), "{elsewhere}");
     let renamed = in_project(host, "COMPOSE_PROJECT_NAME=other skep stack deploy").refused();
-    assert!(renamed.contains("-c compose.yml shop"), "{renamed}");
+    assert!(renamed.contains("-f compose.yml -p shop"), "{renamed}");
 
     let question = in_project(host, "skep stack deploy").refused();
     assert!(

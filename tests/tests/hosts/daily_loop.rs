@@ -114,7 +114,7 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert!(run("skep stack ls").ok().ends_with("stopped"));
     let status = run("skep status").ok();
     assert!(!status.contains("notes_web"), "{status}");
-    assert!(run("skep restart web").refused().contains("is stopped"));
+    assert!(run("skep scale web=2").refused().contains("is stopped"));
     assert!(run("skep stack watch").refused().contains("is stopped"));
     run("skep stack start").ok();
     assert_eq!(run(pages).ok(), "two\ntwo\ntwo");

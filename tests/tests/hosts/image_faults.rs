@@ -340,7 +340,7 @@ fn an_image_that_a_node_has_reported_survives_a_power_cut() {
     let first = lab.host(1);
     first.load_image(&testbox(IMAGE).file("version", "1").archive());
     first.write_file("/root/app/Dockerfile", format!("FROM {IMAGE}").as_bytes());
-    skep(&lab, "build -t built:1 --build-on rasp2 /root/app").ok();
+    skep(&lab, "image build -t built:1 --build-on rasp2 /root/app").ok();
 
     for index in [1, 2] {
         lab.power_off(index);

@@ -21,7 +21,7 @@ fn each_store_sends_an_image_and_its_update_to_all_others() {
             first.write_file("/root/app/version", version.as_bytes());
             skep(
                 &lab,
-                &format!("build -t {name} --build-on {name} /root/app"),
+                &format!("image build -t {name} --build-on {name} /root/app"),
             )
             .ok();
         };

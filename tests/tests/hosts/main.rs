@@ -11,6 +11,7 @@ mod backups;
 mod build;
 mod certificates;
 mod clocks;
+mod compose_commands;
 mod compose_takeovers;
 mod daily_loop;
 mod dashboard;

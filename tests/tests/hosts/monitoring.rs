@@ -104,13 +104,13 @@ fn merged_logs_are_complete_and_in_order_with_a_dead_host() {
         format!("services: {{a: {many}, b: {many}, c: {one}}}").as_bytes(),
     );
     host.shell("skep stack deploy -q app").ok();
-    let last_lines = format!("skep logs --raw --tail 1 app | grep -c ^{LINES_EACH}$");
+    let last_lines = format!("skep logs --raw --tail 1 -p app | grep -c ^{LINES_EACH}$");
     lab.wait_for("all lines are written", WAIT_LIMIT, || {
         host.shell(&last_lines).stdout == "21\n"
     });
     lab.cut_silently(3);
 
-    let output = host.shell("skep logs --timestamps app");
+    let output = host.shell("skep logs --timestamps -p app");
     assert!(
         output.stderr.contains("a task on rasp3 is missing"),
         "{}",

@@ -81,7 +81,12 @@ fn passwords_reach_the_container_and_no_output() {
         manager,
         "encrypt .env PASSWORD=planted-2; skep stack plan --format json",
     );
-    run(manager, "skep stack deploy");
+    let changes = run(manager, "skep up");
+    assert!(
+        changes.contains("PASSWORD") && changes.contains("has a new value"),
+        "{changes}"
+    );
+    assert_eq!(changes.matches("has a new value").count(), 1, "{changes}");
     assert_container_has(worker, "planted-2");
 
     run(manager, "skep stack rollback");

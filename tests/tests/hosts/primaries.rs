@@ -228,8 +228,8 @@ fn existing_files_attract_a_task_and_the_volume_of_an_image_gets_a_primary() {
     skep(&lab, "volume mv --yes cache-anonymous-cache rasp1").ok();
     assert_eq!(node_of("cache"), "rasp1");
     has_entry();
-    skep(&lab, "run --like cache exists /cache/entry").ok();
-    let second_instance = skep(&lab, "run --like cache").refused();
+    skep(&lab, "run cache exists /cache/entry").ok();
+    let second_instance = skep(&lab, "run cache").refused();
     assert!(
         second_instance.contains("name a command"),
         "{second_instance}"

@@ -41,7 +41,7 @@ fn quickstart_can_be_repeated_and_reverted() {
             &[
                 "skep init",
                 "2 to create",
-                "Stack example converged",
+                "example is running",
                 answer,
                 "requests: ",
             ][..],

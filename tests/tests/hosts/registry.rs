@@ -122,6 +122,50 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn up_refuses_a_mistyped_tag_and_rolls_out_what_pull_has_fetched() {
+    let lab = boot("pull-up", 2);
+    form(&lab, 1);
+    let registry = Registry::new(&lab);
+    let host = lab.host(1);
+    registry.push(&version("1"));
+    registry.skep_login(host).ok();
+
+    let service = format!(
+        "image: '{ADDRESS}/app:${{TAG:-latest}}', deploy: {{mode: global, update_config: {{monitor: 1ms}}}}"
+    );
+    let compose = format!("{{name: shop, services: {{web: {{{service}}}}}}}");
+    host.write_file("/root/compose.yml", compose.as_bytes());
+    let versions = || read_in_containers(&lab, "shop_web", "/version");
+
+    let refusal = host.shell("TAG=typo skep up").refused();
+    assert!(
+        refusal.contains("is on no node, and can't be pulled"),
+        "{refusal}"
+    );
+    assert_eq!(host.shell("skep service ls -q").ok(), "");
+
+    host.shell("skep up").ok();
+    registry.push(&version("2"));
+    host.shell("skep up; skep pull").ok();
+    assert_eq!(versions(), ["1", "1"]);
+
+    host.shell("skep up").ok();
+    assert_eq!(versions(), ["2", "2"]);
+
+    // A registry that doesn't answer leaves the tag to no worker.
+    registry.kill();
+    lab.host(2).load_image(&version("forged").archive());
+    host.shell("skep up; skep up --pull").ok();
+
+    let next = testbox(&format!("{ADDRESS}/app:next")).layer("version", "forged");
+    lab.host(2).load_image(&next.archive());
+    let refusal = host.shell("TAG=next skep up").refused();
+    assert!(refusal.contains("without its registry"), "{refusal}");
+    assert_eq!(versions(), ["2", "2"]);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_worker_cannot_replace_a_registry_s_image_and_still_sends_the_real_one() {
     let lab = boot("forged-image", 2);
     form(&lab, 1);
@@ -230,12 +274,12 @@ fn builds_get_their_base_images_from_the_registry_and_from_other_nodes() {
         registry.push(&testbox(IMAGE).file("version", number));
         skep(
             &lab,
-            &format!("build -t base --pull --build-on rasp{base} /root/base"),
+            &format!("image build -t base --pull --build-on rasp{base} /root/base"),
         )
         .ok();
         skep(
             &lab,
-            &format!("build -t top --build-on rasp{top} /root/top"),
+            &format!("image build -t top --build-on rasp{top} /root/top"),
         )
         .ok();
         assert_eq!(

@@ -91,9 +91,7 @@ fn a_stack_converges_on_slow_engines_and_running_tasks_stay() {
     lab.wait_for("the stack converges", DEPLOY_LIMIT, || {
         std::thread::sleep(CHECK_EVERY);
         assert_no_failures(manager);
-        manager
-            .program_log("deploy")
-            .contains("Stack shop converged")
+        manager.program_log("deploy").contains("shop is running")
     });
     eprintln!("converged after {:.0?}", started.elapsed());
 

@@ -64,10 +64,7 @@ fn deploy(lab: &Lab, stack: &str, flags: &[&str]) -> String {
     let words = ["env", PASSWORD, &program, "stack", "deploy", "-c", &file];
     let output = lab.host(2).run(&[&words[..], flags, &[stack]].concat());
     let output = format!("{}{}", output.stderr, output.clone().ok());
-    assert!(
-        output.contains(&format!("Stack {stack} converged")),
-        "{output}"
-    );
+    assert!(output.contains(&format!("{stack} is running")), "{output}");
     output
 }
 

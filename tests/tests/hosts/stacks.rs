@@ -100,7 +100,7 @@ fn stack_deploy_starts_services_in_the_order_of_their_dependencies() {
     );
 
     let output = deploy(manager, "", "deploy");
-    assert!(output.contains("Stack shop converged"), "{output}");
+    assert!(output.contains("shop is running"), "{output}");
     assert_eq!(running(manager, "shop_web").len(), 3);
     assert_eq!(text(&rows(manager, &["stack", "ls"])[0], "Services"), "3");
     assert_eq!(rows(manager, &["stack", "services", "shop"]).len(), 3);

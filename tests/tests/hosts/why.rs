@@ -86,7 +86,7 @@ const OF_SERVICES: &[Case<'_>] = &[
         "image",
         "NEW --pull never absent:1",
         "without the image",
-        "skep build",
+        "skep image build",
     ),
     (
         "crash",

@@ -100,7 +100,7 @@ fn build_box(lab: &Lab<'_>) {
     } else {
         "--build-on rasp1"
     };
-    let build = format!("skep build {builder} -t box:1 box");
+    let build = format!("skep image build {builder} -t box:1 box");
     manager.shell(&build).ok();
 }
 

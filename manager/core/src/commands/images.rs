@@ -2,8 +2,8 @@
 //! the rules of time zones. `requests::image_versions` chooses each version.
 
 use super::{Context, Decided, Question, Undecided};
-use crate::requests::image_versions::{self, ImageVersion};
-use crate::requests::schedule;
+use crate::requests::image_versions::{self, ImageVersion, RegistryAnswer};
+use crate::requests::{RequestError, schedule};
 use common::NodeId;
 use common::container::ContainerSpec;
 use common::image::{ImageRef, ResolveImage};
@@ -48,6 +48,32 @@ pub(super) fn resolve_specs(
         warnings.extend(chosen.warning);
     }
     Ok(warnings.into_iter().collect())
+}
+
+/// Refuses an image that no node has, and that its registry has just denied to [`resolve_specs`].
+pub(super) fn check_images_exist(context: Context<'_>, specs: &[ServiceSpec]) -> Decided<()> {
+    let view = context.view;
+
+    for spec in specs {
+        let image = &spec.task.container.image;
+        let reason = match context.facts.registries.get(image) {
+            Some(RegistryAnswer::NotFound) => "The registry has no such image or tag.",
+            Some(RegistryAnswer::Denied { reason }) => reason,
+            Some(RegistryAnswer::Found { .. } | RegistryAnswer::Failed { .. }) | None => continue,
+        };
+
+        let mut nodes = view.state.nodes();
+        if nodes.all(|it| view.reported.has_image(it.id, image) == Some(false)) {
+            let text = format!(
+                "the image {image} of {} is on no node, and can't be pulled\n  {reason}\n  Check \
+                 its name and tag. If it's private, run `skep login {}`.",
+                spec.name,
+                image.registry()
+            );
+            return Err(RequestError::Conflict(text).into());
+        }
+    }
+    Ok(())
 }
 
 /// Returns the services that `stack deploy --pull` would give another image now, and those for

@@ -3,7 +3,7 @@
 //! A command commits only the first step of a deployment, and `features::deployments` decides the
 //! others. The user confirms all of them at once, before a migration changes anything.
 
-use super::images::{ImageOrigins, resolve_specs};
+use super::images::{ImageOrigins, check_images_exist, resolve_specs};
 use super::reported_risks::{Findings, SpecChanges};
 use super::{Context, Decided, Decision};
 use crate::requests::stacks::{self, StackPlan, TakeoverPlan};
@@ -12,10 +12,12 @@ use crate::state::change::Change;
 use crate::state::{State, lookup};
 use crate::status::{ClusterView, changed_volume_locations, deployment};
 use common::command::{Reply, StackRequest};
+use common::config::ConfigKind;
 use common::container::ContainerSpec;
 use common::image::{ImageRef, ResolveImage};
-use common::stack::StackSpec;
+use common::service::ServiceSpec;
 use common::stack::git::GitDeployment;
+use common::stack::{PlannedAction, StackSpec};
 use common::status::stack::PlanView;
 use common::{IdGen, Name};
 use std::collections::BTreeMap;
@@ -151,7 +153,9 @@ impl<'a> Resolved<'a> {
         let of_images = resolve_specs(context, &mut spec.services, origins, resolve)?;
         warnings.extend(of_images);
 
+        // A commit may arrive before the image that its pipeline builds.
         if request.git.is_none() {
+            check_images_exist(context, &spec.services)?;
             warnings.extend(git::pause_warning(context.view.state, &spec.name));
         }
         Ok(Resolved {
@@ -271,6 +275,9 @@ fn describe_plan(view: ClusterView<'_>, plan: &StackPlan) -> PlanView {
         if let Some(service) = after.service_named(planned.name.as_str()) {
             planned.volumes = changed_volume_locations(view.state, view_after, service);
         }
+        if let PlannedAction::Update { old, new, .. } = &planned.action {
+            planned.changed_variables = changed_variables(&after, old, new);
+        }
     }
 
     PlanView {
@@ -279,6 +286,24 @@ fn describe_plan(view: ClusterView<'_>, plan: &StackPlan) -> PlanView {
         networks: plan.networks.clone(),
         risks: Vec::new(),
     }
+}
+
+/// Returns the variables that both specs use, with different values. The values are encrypted, so
+/// this compares their digests, which the client has put into labels.
+fn changed_variables(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let digests_of = |spec: &ServiceSpec| {
+        let mut used = spec.task.container.config_refs.iter();
+        let variables = used.find(|it| it.kind == ConfigKind::Variables)?;
+        Some(&state.config(variables.file)?.labels)
+    };
+    let (Some(before), Some(after)) = (digests_of(old), digests_of(new)) else {
+        return Vec::new();
+    };
+
+    let changed = after
+        .iter()
+        .filter(|(name, digest)| before.get(*name).is_some_and(|it| it != *digest));
+    changed.map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the state after the changes, or the current one if they don't fit it. A plan is shown

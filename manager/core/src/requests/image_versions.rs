@@ -24,6 +24,10 @@ pub enum RegistryAnswer {
     },
     /// No registry has the image.
     NotFound,
+    /// The registry lacks the image, or wants a login for it. Many don't say which.
+    Denied {
+        reason: String,
+    },
     /// It is unknown whether the registry has the image. The reason is for the user.
     Failed {
         reason: String,
@@ -84,13 +88,15 @@ impl RegistryAnswer {
     pub fn digest(&self) -> Option<&str> {
         match self {
             RegistryAnswer::Found { digest } => Some(digest),
-            RegistryAnswer::NotFound | RegistryAnswer::Failed { .. } => None,
+            RegistryAnswer::NotFound
+            | RegistryAnswer::Denied { .. }
+            | RegistryAnswer::Failed { .. } => None,
         }
     }
 
     fn failure(&self) -> Option<&str> {
         match self {
-            RegistryAnswer::Failed { reason } => Some(reason),
+            RegistryAnswer::Denied { reason } | RegistryAnswer::Failed { reason } => Some(reason),
             RegistryAnswer::Found { .. } | RegistryAnswer::NotFound => None,
         }
     }
@@ -400,7 +406,7 @@ impl<'a> Request<'a> {
         if newest.is_some() {
             warning = Some(format!(
                 "{image} has versions for several platforms, but not from the same build, so \
-                 {consequence}: use `skep build` for all platforms"
+                 {consequence}: use `skep image build` for all platforms"
             ));
         }
         ImageVersion {

@@ -118,12 +118,12 @@ pub fn remove(state: &State, given: &[String]) -> Answer<Vec<Change>> {
     Ok(changes)
 }
 
-/// Stops the services of a stack. A migration that an earlier deployment has left is not disturbed.
-pub fn stop_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
-    history(state, stack)?;
+/// Stops the named services of a stack, or else all. A migration that an earlier deployment has
+/// left is not disturbed.
+pub fn stop_services(state: &State, stack: &Name, names: &[Name]) -> Answer<Vec<Change>> {
+    let mut running = select(state, stack, names)?;
     deployment::check_not_busy(state, stack)?;
 
-    let mut running = services(state, stack);
     running.retain(|it| !it.stop.is_stopped && !it.spec.is_update_hook());
 
     let stop = |service: &Arc<Service>| Change::SetStopped {
@@ -133,22 +133,49 @@ pub fn stop_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
     Ok(running.into_iter().map(stop).collect())
 }
 
-pub fn start_services(state: &State, stack: &Name) -> Answer<Vec<Change>> {
-    history(state, stack)?;
+/// Starts the named services of a stack with those that they depend on, or else all.
+pub fn start_services(state: &State, stack: &Name, names: &[Name]) -> Answer<Vec<Change>> {
+    let mut pending = select(state, stack, names)?;
     deployment::check_not_restoring(state, stack)?;
 
-    let all = services(state, stack);
-    Ok(all
-        .into_iter()
-        .filter_map(|it| start_if_stopped(it))
-        .collect())
+    let mut seen = BTreeSet::new();
+    let mut changes = Vec::new();
+    while let Some(service) = pending.pop() {
+        if service.spec.stack.as_ref() != Some(stack) || !seen.insert(service.id) {
+            continue;
+        }
+        changes.extend(start_if_stopped(service));
+
+        let dependencies = service.spec.depends_on.iter();
+        pending.extend(dependencies.filter_map(|it| state.service_named(it.service.as_str())));
+    }
+    Ok(changes)
+}
+
+/// Returns the services of a stack with these names. No names mean all.
+fn select<'a>(state: &'a State, stack: &Name, names: &[Name]) -> Answer<Vec<&'a Arc<Service>>> {
+    history(state, stack)?;
+
+    let mut selected = services(state, stack);
+    for name in names {
+        if selected.iter().all(|it| it.spec.name != *name) {
+            return conflict(format!("stack {stack} has no service {name}"));
+        }
+    }
+
+    selected.retain(|it| names.is_empty() || names.contains(&it.spec.name));
+    Ok(selected)
 }
 
 fn start_if_stopped(service: &Service) -> Option<Change> {
-    service.stop.is_stopped.then_some(Change::SetStopped {
+    service.stop.is_stopped.then(|| start(service))
+}
+
+fn start(service: &Service) -> Change {
+    Change::SetStopped {
         service: service.id,
         is_stopped: false,
-    })
+    }
 }
 
 /// A stack exists as long as it has a service.

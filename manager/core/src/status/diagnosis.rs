@@ -205,7 +205,7 @@ impl Examination<'_> {
 
         if service.stop.is_stopped {
             let remedies = Vec::from_iter(self.remedies.start_stack());
-            return Some(self.problem("its stack is stopped", remedies).into());
+            return Some(self.problem("it is stopped", remedies).into());
         }
 
         if let Progress::Failed { reason, .. } = &status.progress

@@ -313,7 +313,7 @@ fn progress(
 fn progress_of_stop(view: ClusterView<'_>, service: &Service, goal: Goal) -> Progress {
     if let Goal::Revision { .. } = goal {
         return Progress::Failed {
-            reason: "another command has stopped its stack".to_owned(),
+            reason: "another command has stopped it".to_owned(),
             exit_code: None,
         };
     }
@@ -394,7 +394,7 @@ pub(super) fn rollback_with_data(state: &State, service: &Service) -> Option<Str
     if !usable.contains(&point) || state.point_being_saved(stack).is_some() {
         return None;
     }
-    stacks::stop_services(state, stack).ok()?;
+    stacks::stop_services(state, stack, &[]).ok()?;
 
     Some(match usable.len() {
         1 => format!("skep stack rollback --with-data {stack}"),

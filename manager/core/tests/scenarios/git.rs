@@ -95,7 +95,7 @@ fn a_user_who_intervenes_pauses_the_stack_until_they_deploy_from_git() {
 
     for intervention in [
         rollback.unwrap().changes,
-        stacks::stop_services(&state, &blog()).unwrap(),
+        stacks::stop_services(&state, &blog(), &[]).unwrap(),
         stacks::remove(&state, &["blog".to_owned()]).unwrap(),
     ] {
         let mut world = following();

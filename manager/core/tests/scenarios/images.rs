@@ -53,7 +53,7 @@ fn a_login_is_advised_only_for_a_service_that_pulls() {
         let remedies = Vec::from_iter(findings.into_iter().flat_map(|it| it.problem.remedies));
         let advises = |command: &str| remedies.iter().any(|it| it.command.starts_with(command));
 
-        assert!(advises("skep build"), "{setting}");
+        assert!(advises("skep image build"), "{setting}");
         assert_eq!(advises("skep login"), expected, "{setting}");
     }
 }

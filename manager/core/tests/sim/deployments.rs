@@ -168,10 +168,10 @@ fn a_stack_can_be_deployed_again_after_a_cancelled_deployment() {
 fn a_stopped_stack_stays_stopped_through_failures_until_it_is_deployed() {
     for seed in 0..10 {
         let mut case = Case::migrating(seed);
-        assert!(stacks::stop_services(case.state(), &name("shop")).is_err());
+        assert!(stacks::stop_services(case.state(), &name("shop"), &[]).is_err());
         case.run_until_rollout();
 
-        let stop = stacks::stop_services(case.state(), &name("shop")).unwrap();
+        let stop = stacks::stop_services(case.state(), &name("shop"), &[]).unwrap();
         case.world.commit_unconditionally(stop);
         faults::lose_leader(&mut case.world);
         case.recover();

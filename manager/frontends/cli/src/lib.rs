@@ -23,12 +23,21 @@ pub use render::status::as_text as status_text;
 use command_line::parse_command;
 use commands::Arguments;
 use error::CliError;
+use render::style;
 use std::process::ExitCode;
 use terminal::out;
 
 /// Runs the command that the process was started with.
 pub fn run(node: Option<LocalNode>) -> ExitCode {
-    let arguments: Arguments = match parse_command(commands::command()) {
+    // Both respect `NO_COLOR`.
+    style::enable(console::colors_enabled() && console::colors_enabled_stderr());
+
+    let command = if std::env::args_os().skip(1).eq(["help"]) {
+        commands::command_with_full_help()
+    } else {
+        commands::command()
+    };
+    let arguments: Arguments = match parse_command(command) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };

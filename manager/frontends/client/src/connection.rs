@@ -9,6 +9,7 @@ pub mod ssh;
 
 use crate::error::Error;
 use crate::event::Event;
+use crate::stack::ComposeFiles;
 use crate::views::convert_all;
 use address::{Address, Destination};
 use common::Stamp;
@@ -46,6 +47,7 @@ pub struct Client {
     on_event: Option<Arc<dyn Fn(Event) + Send + Sync>>,
     passwords: Arc<Passwords>,
     caller: Option<HeaderValue>,
+    project: Arc<ComposeFiles>,
 }
 
 /// How calls reach the daemon.
@@ -104,6 +106,7 @@ impl Client {
             on_event: None,
             passwords: Arc::new(Passwords::new(|_, _| None)),
             caller: None,
+            project: Arc::default(),
         }
     }
 
@@ -126,6 +129,17 @@ impl Client {
     pub fn on_behalf_of(mut self, caller: &str) -> Client {
         self.caller = HeaderValue::from_str(caller).ok();
         self
+    }
+
+    /// Sets the Compose project that the user works on.
+    #[must_use]
+    pub fn in_project(mut self, project: ComposeFiles) -> Client {
+        self.project = Arc::new(project);
+        self
+    }
+
+    pub fn project(&self) -> &ComposeFiles {
+        &self.project
     }
 
     /// Returns a clone that reports no events. A loop that polls would repeat them.

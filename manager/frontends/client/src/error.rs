@@ -106,7 +106,7 @@ pub enum Error {
     // Stacks.
     #[error("no such stack: {0} (`skep stack ls` lists them)")]
     NoSuchStack(Name),
-    #[error("there is no compose.yml in this directory: name a file with -c FILE")]
+    #[error("there is no compose.yml in this directory: name a file with -f FILE")]
     NoComposeFile,
     #[error("{0}")]
     Compose(compose::Problems),

@@ -3,6 +3,8 @@
 use crate::connection::{Answer, Client, Force};
 use crate::error::Error;
 use crate::views::{ImageView, convert_all};
+use common::NodeId;
+use common::container::ContainerSpec;
 use common::status::image::{NewerImage, RemovedImages};
 use proto::v1;
 
@@ -35,6 +37,17 @@ impl Client {
             .list_newer_images(v1::Empty {})
             .await?;
         Ok(convert_all(self.read(response).images)?)
+    }
+
+    /// Has a node pull an image from its registry, with the cluster's login.
+    pub async fn pull_image(&self, node: NodeId, container: &ContainerSpec) -> Result<(), Error> {
+        let request = v1::PullImageRequest {
+            node: node.0,
+            image: container.image.as_given().to_owned(),
+            platform: container.platform.as_ref().map(Into::into),
+        };
+        self.control().await?.pull_image(request).await?;
+        Ok(())
     }
 
     /// Removes images from all nodes, and returns what each node has done or failed to do. Without

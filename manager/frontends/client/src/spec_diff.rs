@@ -142,6 +142,18 @@ const KEYWORD_FIELDS: &[(&str, &str)] = &[
     ("update.", ""),
 ];
 
+/// The values that an element has unless the user sets them, each with the start and the end of its
+/// path. All other fields default to false or to an empty text.
+const DEFAULTS: &[(&str, &str, &str)] = &[
+    ("domains[", ".idle_timeout", "5m"),
+    ("domains[", ".path", "/"),
+    ("domains[", ".protocol", "Http"),
+    ("domains[", ".tls", "Auto"),
+    ("ports[", ".mode", "Ingress"),
+    ("ports[", ".protocol", "Tcp"),
+    ("task.container.mounts[", ".access", "ReadWrite"),
+];
+
 /// A field that differs between two versions of a spec.
 #[derive(Debug, PartialEq)]
 pub struct Difference {
@@ -208,6 +220,24 @@ impl Difference {
             )
     }
 
+    /// Whether the field comes or goes with an element of a list, without the user having set it.
+    fn is_default_of_element(&self) -> bool {
+        let ((Some(value), None) | (None, Some(value))) = (&self.old, &self.new) else {
+            return false;
+        };
+
+        let is_listed = DEFAULTS.iter().any(|(start, end, default)| {
+            self.path.starts_with(start) && self.path.ends_with(end) && value == default
+        });
+        let is_empty = *value == false || *value == "";
+        is_listed || is_empty && self.path.contains("].")
+    }
+
+    /// Whether this is the encrypted object with the values of a service's variables.
+    pub fn is_of_variables(&self) -> bool {
+        self.path.starts_with("task.container.variables[")
+    }
+
     /// Whether the value is a word such as `start-first`, which serde writes as `StartFirst`.
     fn is_keyword(&self) -> bool {
         let mut fields = KEYWORD_FIELDS.iter();
@@ -236,7 +266,7 @@ impl Difference {
                 format!("service_{condition}")
             }
             (Some(Value::String(name)), _) if self.is_keyword() => with_hyphens(name),
-            (Some(Value::String(text)), _) => short_digest(text),
+            (Some(Value::String(text)), _) => with_variable_names(&short_digest(text)),
             (Some(other), _) => other.to_string(),
         };
         one_line(&text)
@@ -267,7 +297,7 @@ pub fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     let mut found: Vec<Difference> = compared
         .into_iter()
         .filter(|it| without_null(it.old.as_ref()) != without_null(it.new.as_ref()))
-        .filter(|it| !it.is_internal())
+        .filter(|it| !it.is_internal() && !it.is_default_of_element())
         .map(describe_reference)
         .collect();
     // `docker stack deploy` copies the image to this label.
@@ -276,6 +306,18 @@ pub fn differences<T: Serialize>(old: &T, new: &T) -> Vec<Difference> {
     }
     found.sort_by(|a, b| a.field().cmp(b.field()));
     found
+}
+
+/// Writes `{{variable "NAME"}}` as in a Compose file: `${NAME}`.
+fn with_variable_names(mut text: &str) -> String {
+    let mut result = String::new();
+    while let Some((before, rest)) = text.split_once(r#"{{variable ""#)
+        && let Some((name, after)) = rest.split_once(r#""}}"#)
+    {
+        result += &format!("{before}${{{name}}}");
+        text = after;
+    }
+    result + text
 }
 
 fn with_hyphens(name: &str) -> String {

@@ -28,7 +28,7 @@ pub use prepared::{Accepted, DeployOptions, PreparedStack, Purpose, StackPlan};
 
 use crate::connection::{Answer, Client};
 use crate::error::Error;
-use crate::views::{NodeView, ServiceView, convert_all};
+use crate::views::{ServiceView, convert_all};
 use crate::watch::Watched;
 use common::Name;
 use common::command::{Command, Risks};
@@ -71,38 +71,6 @@ impl Client {
         Ok(services)
     }
 
-    /// Describes the published ports that other programs use. A node checks only those of existing
-    /// services, so a plan cannot show them.
-    pub async fn port_conflicts(&self, stack: &Name) -> Result<Vec<String>, Error> {
-        let services = self.stack_services(stack).await?;
-        let nodes = self.nodes(&[]).await?.value;
-
-        let mut conflicts = Vec::new();
-        for ServiceView { service, .. } in &services {
-            for (number, port) in service.ingress_ports() {
-                let is_taken = |node: &&NodeView| {
-                    node.description
-                        .foreign_ports
-                        .contains(&(port.protocol, number))
-                };
-                let names: Vec<&str> = nodes
-                    .iter()
-                    .filter(is_taken)
-                    .map(|it| it.name.as_str())
-                    .collect();
-
-                if !names.is_empty() {
-                    conflicts.push(format!(
-                        "{} is not reachable at port {number} of {}, because another program uses it (see `ss -lnp` there)",
-                        service.spec.name,
-                        names.join(", ")
-                    ));
-                }
-            }
-        }
-        Ok(conflicts)
-    }
-
     /// Lists the versions of a stack, the oldest first.
     pub async fn stack_versions(
         &self,
@@ -140,27 +108,36 @@ impl Client {
         Accepted::read(self.send(&command, risks).await?)
     }
 
-    /// Ends the tasks of a stack. Its services, addresses and data stay.
-    pub async fn stop_stack(&self, stack: &Name, risks: Risks) -> Result<Watched, Error> {
+    /// Ends the tasks of these services of a stack, or of all. Their addresses and data stay.
+    pub async fn stop_stack(
+        &self,
+        stack: &Name,
+        services: &[Name],
+        risks: Risks,
+    ) -> Result<Watched, Error> {
         let command = Command::StopStack {
             stack: stack.clone(),
+            services: services.to_vec(),
         };
         self.execute(&command, risks).await?;
 
-        self.watched_stack(stack).await
+        self.watched_stack(stack, services).await
     }
 
-    pub async fn start_stack(&self, stack: &Name) -> Result<Watched, Error> {
+    /// Starts these services of a stack with their dependencies, or all.
+    pub async fn start_stack(&self, stack: &Name, services: &[Name]) -> Result<Watched, Error> {
         let command = Command::StartStack {
             stack: stack.clone(),
+            services: services.to_vec(),
         };
         self.execute(&command, Risks::Refuse).await?;
 
-        self.watched_stack(stack).await
+        self.watched_stack(stack, services).await
     }
 
-    async fn watched_stack(&self, stack: &Name) -> Result<Watched, Error> {
+    async fn watched_stack(&self, stack: &Name, names: &[Name]) -> Result<Watched, Error> {
         let mut services = self.stack_services(stack).await?;
+        services.retain(|it| names.is_empty() || names.contains(&it.service.spec.name));
 
         // The job of a failed migration never converges.
         if !services.iter().all(|it| it.service.spec.is_update_hook()) {

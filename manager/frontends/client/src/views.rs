@@ -51,7 +51,7 @@ impl ServiceView {
 pub struct WatchedService {
     pub name: String,
     pub status: ServiceStatus,
-    /// The most interesting task of each slot. Empty if several services are watched.
+    /// The most interesting task of each slot. Empty if many services are watched.
     pub tasks: Vec<TaskView>,
 }
 

@@ -37,6 +37,8 @@ pub struct Watch {
     responses: Option<Streaming<v1::WatchResponse>>,
     /// The progress in the last status.
     progress: Progress,
+    /// The names of the services in the last status.
+    services: Vec<String>,
 }
 
 impl Watched {
@@ -110,6 +112,7 @@ impl Client {
             client: self.clone(),
             watched,
             responses: None,
+            services: Vec::new(),
             progress: Progress::Progressing {
                 reason: String::new(),
             },
@@ -130,10 +133,11 @@ impl Watch {
         }
 
         let response = self.receive().await?;
-        let services = convert_all(response.services)?;
+        let services: Vec<WatchedService> = convert_all(response.services)?;
         let progress = Progress::try_from(response.progress.unwrap_or_default())?;
 
         self.progress = progress.clone();
+        self.services = services.iter().map(|it| it.name.clone()).collect();
         Ok(Some(WatchStatus { services, progress }))
     }
 
@@ -141,6 +145,11 @@ impl Watch {
     pub async fn finish(mut self) -> Result<(), Error> {
         while self.next().await?.is_some() {}
         Ok(())
+    }
+
+    /// Returns the names of the services in the last status.
+    pub fn services(&self) -> &[String] {
+        &self.services
     }
 
     /// Returns what the change waited for in the last status.

@@ -129,9 +129,11 @@ pub(crate) async fn run(client: &Client, form: &Fields) -> Result<Next, PageErro
             to: version()?,
         },
         Action::StopStack => Command::StopStack {
+            services: Vec::new(),
             stack: form.parse("subject")?,
         },
         Action::StartStack => Command::StartStack {
+            services: Vec::new(),
             stack: form.parse("subject")?,
         },
         Action::RemoveStack => Command::RemoveStacks { stacks: vec![name] },

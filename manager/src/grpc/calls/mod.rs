@@ -74,6 +74,8 @@ table::calls! {
 
         build_image(Streaming<BuildImageRequest>) -> Replies<BuildImageResponse> as BuildImageStream
             = images::build, Users, LeaderStream, Privileged;
+        pull_image(PullImageRequest) -> Empty
+            = images::pull, Users, Leader, Privileged;
         remove_images(RemoveImagesRequest) -> RemoveImagesResponse
             = images::remove, Users, Leader, Privileged;
         prune_images(PruneImagesRequest) -> RemoveImagesResponse

@@ -1,15 +1,15 @@
-//! The calls of `skep image` and `skep build`, and of nodes that look for or clean up images.
+//! The calls of `skep image` and `skep image build`, and of nodes that look for or clean up images.
 
 use super::convert::replies;
 use crate::features::images::builds::{self, BuildRequest, ContextPart};
 use crate::features::images::removal::{self, Prune};
-use crate::features::images::reports;
 use crate::features::images::search::{self, Wanted};
+use crate::features::images::{reports, versions};
 use crate::grpc::context::Context;
 use crate::grpc::errors::{Replies, Reply, invalid, not_found};
-use common::Name;
 use common::image::ImageRef;
 use common::image::platform::Platform;
+use common::{Name, NodeId};
 use futures_util::{StreamExt as _, stream};
 use manager_core::requests::images::{self, ClusterImage};
 use manager_core::state::State;
@@ -69,6 +69,14 @@ fn write(state: &State, image: &ClusterImage) -> v1::ImageView {
         services: names(&image.users.services),
         rollbacks: names(&image.users.rollbacks),
     }
+}
+
+pub(crate) async fn pull(call: &Context, request: v1::PullImageRequest) -> Reply<v1::Empty> {
+    let image: ImageRef = request.image.parse().map_err(invalid)?;
+    let node = NodeId(request.node);
+
+    versions::pull(call.cluster(), node, &image, request.platform).await?;
+    Ok(v1::Empty {})
 }
 
 pub(crate) async fn remove(

@@ -118,8 +118,10 @@ fn observe_deployment(view: ClusterView<'_>, watched: &v1::WatchedDeployment) ->
 }
 
 fn observe_services(view: ClusterView<'_>, goals: &[(&Service, Goal)]) -> Vec<ObservedService> {
-    // The tasks of many services would be a long list.
-    let with_tasks = goals.len() == 1;
+    /// The tasks of more services would make a long list, and fit on no screen.
+    const SERVICES_WITH_TASKS_MAX: usize = 50;
+
+    let with_tasks = goals.len() <= SERVICES_WITH_TASKS_MAX;
 
     let mut services = Vec::new();
     for (service, goal) in goals {

@@ -53,7 +53,7 @@ pub(super) fn follow(lab: &Lab<'_>) {
     let paused = pause.elapsed();
 
     first.write_file("~pi/compose.yml", &guide.take("services:"));
-    assert_contains(&guide.run(first, "skep stack deploy"), "converged");
+    assert_contains(&guide.run(first, "skep stack deploy"), "is running");
     let steps = guide.used_steps - steps_before;
     let seconds = (started.elapsed() - paused).as_secs();
     println!("  from the installation to a running stack: {steps} steps, {seconds} s");

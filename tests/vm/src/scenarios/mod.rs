@@ -49,7 +49,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "build",
-        description: "each node runs the variant that `skep build` has made for its processor",
+        description: "each node runs the variant that `skep image build` has made for its processor",
         layout: cluster::LAYOUT,
         run: units::build,
     },

@@ -7,7 +7,7 @@ use crate::machine::Machine;
 
 pub(super) fn sandbox(lab: &Lab<'_>) {
     let manager = manager(lab);
-    let logs = manager.shell("skep logs shop_web").ok();
+    let logs = manager.shell("skep service logs shop_web").ok();
 
     for (machine, unit) in lab.machines.iter().zip(["skep", "skep-agent"]) {
         let task = format!("shop_web.{}", machine.name());
@@ -65,7 +65,7 @@ fn creates_bind_sources(lab: &Lab<'_>) {
     manager(lab).shell("skep service rm binds").ok();
 }
 
-/// The cluster's image comes from `skep build`, and has recorded where its build step ran.
+/// The cluster's image comes from `skep image build`, and has recorded where its build step ran.
 pub(super) fn build(lab: &Lab<'_>) {
     let manager = manager(lab);
 

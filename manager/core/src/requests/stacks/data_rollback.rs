@@ -35,7 +35,7 @@ pub fn roll_back_with_data(
     ids: &mut IdGen,
 ) -> Answer<(StackPlan, Vec<String>)> {
     let state = draft.state;
-    let mut changes = stop_services(state, stack)?;
+    let mut changes = stop_services(state, stack, &[])?;
     changes.extend(deployment::remove_earlier_jobs(state, stack)?);
 
     let point = find_point(state, stack, version)?;

@@ -3,6 +3,7 @@
 //! A plan is validated completely before anything changes, and is committed as one batch.
 
 use super::{removal, services};
+use crate::planner::crash_loop;
 use crate::planner::orchestrator::slot::over_max_per_node;
 use crate::requests::{
     self, Answer, RequestError, bypasses, configs, conflict, invalid, networks, volume_policies,
@@ -213,12 +214,10 @@ impl StackPlan {
         requests::autoscaling::keep_replicas(&known.spec, &mut spec);
         let spec = networks::resolve_networks(state, Some(&known.spec), spec)?;
 
-        if let Some(start) = super::start_if_stopped(known) {
-            self.warn(
-                &spec.name,
-                vec!["it is stopped, and starts again".to_owned()],
-            );
-            self.changes.push(start);
+        // The user may have fixed the cause of a crash loop elsewhere, so its back-off ends.
+        let is_crashing = crash_loop::last_failure(state, known, state.clock().at).is_some();
+        if known.stop.is_stopped || is_crashing {
+            self.changes.push(super::start(known));
         }
 
         if known.spec == spec {
@@ -348,6 +347,7 @@ impl StackPlan {
             name: service.clone(),
             action,
             volumes: Vec::new(),
+            changed_variables: Vec::new(),
         });
     }
 

@@ -240,7 +240,7 @@ impl State {
         if is_stopped {
             service.rebalancing.failed_move = None;
             schedule::stop(&mut service.schedule, now);
-        } else if service.stop.is_stopped {
+        } else {
             service.stop.started_at = now.at;
         }
         service.stop.is_stopped = is_stopped;

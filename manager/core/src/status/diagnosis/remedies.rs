@@ -470,7 +470,7 @@ impl Remedies<'_> {
 
         let build = remedy(
             "build the image, if its name is right",
-            format!("skep build -t {} .", quoted(name)),
+            format!("skep image build -t {} .", quoted(name)),
         );
         let mut remedies = vec![build];
 

@@ -57,12 +57,13 @@ impl World {
                         .collect::<Vec<_>>(),
                 );
             }
-            ["stack", action] => {
+            ["stack", action, names @ ..] => {
                 let request = match *action {
                     "stop" => stacks::stop_services,
                     _ => stacks::start_services,
                 };
-                let changes = request(&self.state, &"app".parse().expect("a name"));
+                let names = Vec::from_iter(names.iter().map(|it| it.parse().expect("a name")));
+                let changes = request(&self.state, &"app".parse().expect("a name"), &names);
                 self.commit(changes.expect("the stack exists"));
             }
             ["writers", name] => self.show_second_writers(name),

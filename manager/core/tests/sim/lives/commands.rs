@@ -26,12 +26,12 @@ const LEFT_OUT: &[(&str, &str)] = &[
          network ls, network inspect, volume ls, volume inspect, snapshot ls, volume export, \
          config ls, config inspect, secret ls, secret inspect, domain ls, domain logs, domain \
          ca, address ls, backup ls, backup check, backup save, status, \
-         alert ls, alert test, events, top, why, version",
+         alert ls, alert test, events, top, why, version, ls, plan",
     ),
     (
         "it makes the same changes as a command that is played",
         "service create, service update, add, volume prune, backup setup, dashboard, stack \
-         unfollow",
+         unfollow, up, down, start, stop, scale, rollback",
     ),
     ("each life begins with it", "init, daemon"),
     (
@@ -39,7 +39,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
         "build, join-token, context create, context use, context rm, image rm, image \
          prune, network create, network rm, network connect, network disconnect, \
          network prune, config create, config rm, secret create, secret rm, login, logout, \
-         domain config, domain retry, address add, address rm, \
+         domain config, domain retry, address add, address rm, pull, image build, \
          autolock, unlock, ca, alert add, alert rm, doctor",
     ),
     (
@@ -114,8 +114,14 @@ pub(super) fn parse(state: &State, words: &[&str]) -> Option<Command> {
         }
 
         ["stack", "cancel", stack] => Command::CancelDeployment { stack: name(stack) },
-        ["stack", "stop", stack] => Command::StopStack { stack: name(stack) },
-        ["stack", "start", stack] => Command::StartStack { stack: name(stack) },
+        ["stack", "stop", stack] => Command::StopStack {
+            stack: name(stack),
+            services: Vec::new(),
+        },
+        ["stack", "start", stack] => Command::StartStack {
+            stack: name(stack),
+            services: Vec::new(),
+        },
         ["stack", "rm", stack] => Command::RemoveStacks {
             stacks: vec![text(stack)],
         },

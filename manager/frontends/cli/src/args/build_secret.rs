@@ -1,4 +1,4 @@
-//! `--secret` of `skep build`: `id=token,src=token.txt` or `id=token,env=TOKEN`.
+//! `--secret` of `skep image build`: `id=token,src=token.txt` or `id=token,env=TOKEN`.
 
 use super::Invalid;
 use super::options::{Options, any};

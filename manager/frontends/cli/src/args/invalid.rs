@@ -18,7 +18,7 @@ pub(crate) enum Invalid {
     Unsupported(&'static str),
 
     #[error(
-        "name a command: without one, --like would start the service's own program a second time \
+        "name a command: without one, this would start the service's own program a second time \
          on the same files, which corrupts most databases"
     )]
     SecondInstance,

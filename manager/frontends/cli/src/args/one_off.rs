@@ -14,9 +14,9 @@ use common::volume::writers::WritableMount;
 
 #[derive(Debug, Args)]
 pub(crate) struct OneOffFlags {
-    /// Use the image, environment, networks, secrets and volumes of this service
-    #[arg(long, value_name = "SERVICE")]
-    pub(crate) like: Option<String>,
+    /// Run this image instead of a service's
+    #[arg(long)]
+    image: Option<ImageRef>,
     /// Name of the job [default: a random name]
     #[arg(long)]
     name: Option<Name>,
@@ -31,11 +31,11 @@ pub(crate) struct OneOffFlags {
     /// Placement constraint, such as node.hostname==rasp2
     #[arg(long = "constraint", value_name = "CONSTRAINT")]
     constraints: Vec<Constraint>,
-    /// Image, optionally followed by a command and its arguments; with --like, omit the image
+    /// Service, optionally followed by a command and its arguments; with --image, only the command
     #[arg(
-        required_unless_present = "like",
+        required_unless_present = "image",
         trailing_var_arg = true,
-        value_name = "IMAGE"
+        value_name = "SERVICE"
     )]
     words: Vec<String>,
     #[command(flatten)]
@@ -45,24 +45,31 @@ pub(crate) struct OneOffFlags {
 }
 
 impl OneOffFlags {
-    /// Returns the job. `like` is the task spec of the service from `--like`, and `random` is the
+    /// Returns the service whose settings the job gets. With `--image`, there is none.
+    pub(crate) fn service(&self) -> Option<&str> {
+        match self.image {
+            Some(_) => None,
+            None => self.words.first().map(String::as_str),
+        }
+    }
+
+    /// Returns the job. `like` is the task spec of [`OneOffFlags::service`], and `random` is the
     /// seed of a random name.
     pub(crate) fn spec(
         &self,
         like: Option<&TaskSpec>,
         random: u64,
     ) -> Result<ServiceSpec, Invalid> {
-        let (mut task, command) = match (like, &self.words[..]) {
-            (Some(like), []) if self.entrypoint.is_none() && writes_data(like) => {
+        let (mut task, command) = match (like, &self.image, &self.words[..]) {
+            (Some(like), _, [_]) if self.entrypoint.is_none() && writes_data(like) => {
                 return Err(Invalid::SecondInstance);
             }
-            (Some(like), command) => (like.for_one_off(), command),
-            (None, [image, command @ ..]) => {
-                let image: ImageRef = image.parse()?;
-                let task = TaskSpec::of_container(ContainerSpec::of_image(image));
+            (Some(like), _, [_, command @ ..]) => (like.for_one_off(), command),
+            (None, Some(image), command) => {
+                let task = TaskSpec::of_container(ContainerSpec::of_image(image.clone()));
                 (task.for_one_off(), command)
             }
-            (None, []) => unreachable!("clap requires an image"),
+            (Some(_), _, []) | (None, None, _) => unreachable!("clap requires one of them"),
         };
         self.add_networks(&mut task)?;
         task.constraints.extend(self.constraints.iter().cloned());
@@ -79,7 +86,7 @@ impl OneOffFlags {
         Ok(spec)
     }
 
-    /// Checks the flags without the networks that `--like` has copied, and then adds them.
+    /// Checks the flags without the networks of the service, and then adds them.
     fn add_networks(&self, task: &mut TaskSpec) -> Result<(), Invalid> {
         let mut added = TaskSpec::of_container(task.container.clone());
         self.networks.apply(&mut added)?;

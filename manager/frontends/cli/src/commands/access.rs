@@ -13,21 +13,23 @@ use client::Client;
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 pub(super) enum AccessCommand {
-    /// Run a command in a running task, on any node
+    /// Run a command in a running service, on any node
     #[command(after_help = "\
 Examples:
   skep exec web                          # a shell in one of the replicas
-  skep exec -i db psql < dump.sql
+  skep exec db psql < dump.sql
   skep exec --all web nginx -s reload")]
     Exec(exec::Exec),
-    /// Run a command once in a new container, as a job on any node
+    /// Run a one-off command in a new container of a service
     #[command(
-        override_usage = "skep run [OPTIONS] IMAGE [COMMAND] [ARG...]\n       \
-            skep run [OPTIONS] --like SERVICE [COMMAND] [ARG...]",
+        override_usage = "skep run [OPTIONS] SERVICE [COMMAND] [ARG...]\n       \
+            skep run [OPTIONS] --image IMAGE [COMMAND] [ARG...]",
         after_help = "\
+The container has the image, environment, networks, secrets and volumes of the deployed service.
+
 Examples:
-  skep run --rm -it --network shop_default alpine sh
-  skep run --rm --like web ./manage.py migrate"
+  skep run --rm web ./manage.py migrate
+  skep run --rm --network shop_default --image alpine sh"
     )]
     Run(Box<run::Run>),
     /// Copy files between this machine and a task or volume

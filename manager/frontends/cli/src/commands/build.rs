@@ -1,4 +1,4 @@
-//! `skep build`: builds an image on the nodes.
+//! `skep image build`: builds an image on the nodes.
 
 use crate::args::build_secret::parse_build_secret;
 use crate::args::pairs::{EnvVar, parse_env, parse_label};

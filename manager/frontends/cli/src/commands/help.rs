@@ -4,28 +4,35 @@ use crate::error::CliError;
 use crate::terminal::out;
 use std::path::Path;
 
-/// The help begins with these.
-const DAILY_COMMANDS: (&str, &[&str]) = (
-    "Every day",
-    &[
-        "stack deploy",
-        "stack plan",
-        "stack rollback",
-        "status",
-        "ps",
-        "logs",
-        "why",
-        "top",
-        "exec",
-        "restart",
-    ],
-);
+/// A heading of the help, and its commands.
+type Group = (&'static str, &'static [&'static str]);
 
-const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
-    DAILY_COMMANDS,
+/// `skep --help` lists only these.
+pub(super) const FIRST_SCREEN: [Group; 2] = [
+    (
+        "Run the Compose file in this directory",
+        &[
+            "up", "down", "plan", "ps", "logs", "exec", "restart", "rollback",
+        ],
+    ),
+    (
+        "Set up and watch the cluster",
+        &["init", "add", "status", "why", "dashboard"],
+    ),
+];
+
+/// `skep help` and the reference list all commands.
+pub(super) const COMMAND_GROUPS: [Group; 9] = [
+    (
+        "The stack in this directory",
+        &[
+            "up", "down", "plan", "ps", "logs", "exec", "run", "cp", "start", "stop", "restart",
+            "scale", "pull", "build", "rollback",
+        ],
+    ),
     (
         "Applications",
-        &["stack", "service", "build", "run", "cp", "cron", "outdated"],
+        &["ls", "stack", "service", "cron", "outdated"],
     ),
     (
         "Cluster",
@@ -47,22 +54,35 @@ const COMMAND_GROUPS: [(&str, &[&str]); 10] = [
         "Recovery",
         &["snapshot", "backup", "recover", "restore", "rejoin"],
     ),
-    ("Monitoring", &["dashboard", "alert", "events"]),
-    ("Diagnostics", &["doctor", "version"]),
+    (
+        "Monitoring",
+        &[
+            "status",
+            "why",
+            "top",
+            "events",
+            "dashboard",
+            "alert",
+            "doctor",
+            "version",
+        ],
+    ),
 ];
 
 /// Lists the subcommands of `skep` in groups: clap can only print them as one list.
-pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
+pub(super) fn group_commands(skep: clap::Command, groups: &[Group]) -> clap::Command {
     let header = *skep.get_styles().get_header();
     let literal = *skep.get_styles().get_literal();
-    let names = COMMAND_GROUPS.iter().flat_map(|(_, names)| *names);
+    let names = groups.iter().flat_map(|(_, names)| *names);
     let width = names.map(|it| it.len()).max().unwrap_or_default();
 
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, names) in COMMAND_GROUPS {
+    for (heading, names) in groups {
         template += &format!("\n{header}{heading}:{header:#}\n");
-        for name in names {
-            let about = find(&skep, name).and_then(clap::Command::get_about);
+        for name in *names {
+            let about = skep
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about);
             let about = about.map(ToString::to_string).unwrap_or_default();
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
@@ -71,13 +91,6 @@ pub(super) fn group_commands(skep: clap::Command) -> clap::Command {
     template += &format!("\n{header}Options:{header:#}\n");
     template += "{options}{after-help}";
     skep.help_template(template)
-}
-
-/// Finds a command by its words, such as `stack deploy`.
-fn find<'a>(skep: &'a clap::Command, words: &str) -> Option<&'a clap::Command> {
-    words
-        .split(' ')
-        .try_fold(skep, |parent, name| parent.find_subcommand(name))
 }
 
 pub(super) fn completion(
@@ -114,29 +127,18 @@ mod tests {
         let listed: Vec<&str> = COMMAND_GROUPS
             .iter()
             .flat_map(|(_, names)| names.iter().copied())
-            .filter(|it| !it.contains(' '))
             .collect();
         assert_eq!(listed.iter().copied().collect::<BTreeSet<_>>(), visible);
         assert_eq!(listed.len(), visible.len(), "a command is listed twice");
     }
 
     #[test]
-    fn the_help_lists_commands_with_their_descriptions() {
-        let help = crate::commands::command().render_help().to_string();
-        for line in [
-            "Applications:",
-            "  service         Manage services",
-            "Options:",
-        ] {
-            assert!(help.lines().any(|it| it == line), "{line}:\n{help}");
-        }
-    }
+    fn the_first_screen_is_short_and_leads_to_all_commands() {
+        let first = crate::commands::command().render_help().to_string();
+        expect_test::expect_file!["help/first_screen.txt"].assert_eq(&first);
 
-    #[test]
-    fn the_help_begins_with_the_daily_commands() {
-        let help = crate::commands::command().render_help().to_string();
-        let group = help.split("\n\n").nth(2).expect("it follows the usage");
-        expect_test::expect_file!["help/daily_commands.txt"].assert_eq(&format!("{group}\n"));
+        let full = crate::commands::command_with_full_help().render_help();
+        assert!(full.to_string().contains("  service     Manage services"));
     }
 
     /// With `defer`, a doc comment on a struct of options would replace the description.

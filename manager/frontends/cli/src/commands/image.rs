@@ -1,5 +1,6 @@
 //! `skep image …`: the images of all nodes.
 
+use super::build;
 use crate::args::filter::ImageFilter;
 use crate::args::objects::{InspectJson, Ls};
 use crate::error::CliError;
@@ -11,6 +12,8 @@ use common::status::image::RemovedImages;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImageCommand {
+    /// Build an image from a Dockerfile on the nodes of the cluster
+    Build(Box<build::Build>),
     /// List the images of all nodes, and the services that use them
     #[command(alias = "list", mut_arg("quiet", |it| it.help("Only print image IDs")))]
     Ls(ListImages),
@@ -53,6 +56,7 @@ pub(super) struct ListImages {
 
 pub(super) async fn run(client: &Client, command: ImageCommand) -> Result<(), CliError> {
     match command {
+        ImageCommand::Build(given) => Box::pin(build::run(client, *given)).await,
         ImageCommand::Ls(given) => list(client, given).await,
         ImageCommand::Inspect(given) => {
             let found = client.images(&given.names).await?.value;

@@ -62,15 +62,17 @@ use local_node::LocalNode;
     name = "skep",
     version,
     max_term_width = 100,
-    after_help = "Run `skep COMMAND --help` for more information on a command."
+    after_help = "Run `skep help` to list all commands, and `skep COMMAND --help` to learn about one."
 )]
 pub(crate) struct Arguments {
-    /// Daemon to connect to: ssh://USER@HOST, or a socket [default: /run/skep/skep.sock]
-    #[arg(long, short = 'H', env = "SKEP_HOST")]
+    /// Daemon to connect to: ssh://USER@HOST, or a socket [env: `SKEP_HOST`]
+    #[arg(long, short = 'H', env = "SKEP_HOST", hide_env = true)]
     host: Option<Address>,
-    /// Name of the context to use; overrides --host and `skep context use` [env: `SKEP_CONTEXT`]
+    /// Saved connection to use; overrides --host [env: `SKEP_CONTEXT`]
     #[arg(long, short)]
     context: Option<String>,
+    #[command(flatten)]
+    project: stack::ProjectFlags,
     #[command(subcommand)]
     command: Command,
 }
@@ -80,6 +82,8 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 #[command(defer = true)]
 enum Command {
+    #[command(flatten)]
+    Project(stack::ProjectCommand),
     #[command(flatten)]
     Cluster(cluster::ClusterCommand),
     /// Docker's names for `skep init`, `join` and other commands
@@ -112,12 +116,8 @@ Examples:
     Node(node::NodeCommand),
     /// Manage services
     Service(service::Subcommands),
-    /// List the current tasks: those of the stack in this directory, or else all
+    /// List the tasks of the stack; outside a project, list all tasks
     Ps(tasks::Ps),
-    /// Replace the tasks of services with new ones, as in an update
-    Restart(service::Restart),
-    /// Build an image from a Dockerfile on the nodes of the cluster
-    Build(Box<build::Build>),
     #[command(flatten)]
     Access(access::AccessCommand),
     /// Manage networks
@@ -170,13 +170,14 @@ Examples:
   skep top --format json web"
     )]
     Top(top::Top),
-    /// Print the logs of stacks, services or tasks, merged by time
+    /// Show the logs of services, merged by time
     #[command(after_help = "\
 Examples:
   skep logs                    # the stack in this directory
-  skep logs --run 12 backup    # one run of a scheduled job
   skep logs -f web
-  skep logs --tail 100 --since 10m web db")]
+  skep logs --tail 100 --since 10m web db
+  skep logs -p shop            # another stack
+  skep logs --run 12 backup    # one run of a scheduled job")]
     Logs(service_logs::Logs),
     /// Start the web dashboard, and print an address to log in
     #[command(after_help = "\
@@ -206,7 +207,7 @@ Examples:
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
     },
-    /// Check the machines and the network between them, and show how to mend what is wrong
+    /// Check the machines and the network between them, and show how to fix what is wrong
     ///
     /// On a manager, this checks all nodes. Anywhere else it checks this machine, even if that is
     /// in no cluster or its daemon is not running. The exit code is 1 if there is a problem, but
@@ -294,13 +295,21 @@ impl Arguments {
 }
 
 pub(crate) fn command() -> clap::Command {
-    help::group_commands(Arguments::command())
+    help::group_commands(Arguments::command(), &help::FIRST_SCREEN)
+}
+
+/// Like [`command`], with a help text that lists all commands.
+pub(crate) fn command_with_full_help() -> clap::Command {
+    let skep =
+        Arguments::command().after_help("Run `skep COMMAND --help` to learn about a command.");
+    help::group_commands(skep, &help::COMMAND_GROUPS)
 }
 
 pub(crate) async fn run(arguments: Arguments, node: Option<LocalNode>) -> Result<(), CliError> {
     let Arguments {
         host,
         context,
+        project,
         command,
     } = arguments;
 
@@ -320,8 +329,10 @@ pub(crate) async fn run(arguments: Arguments, node: Option<LocalNode>) -> Result
         command => {
             let address = context::address(context, host)?;
             let client = Client::new(address)
+                .in_project(stack::default_project())
                 .on_event(print_event)
                 .on_password(password::ask);
+            let client = project.select(&client);
 
             match call(&client, command, node).await {
                 Err(error) if node.is_none() => Err(local_node::advise_context(error)),
@@ -333,6 +344,7 @@ pub(crate) async fn run(arguments: Arguments, node: Option<LocalNode>) -> Result
 
 async fn call(client: &Client, command: Command, node: Option<LocalNode>) -> Result<(), CliError> {
     match command {
+        Command::Project(given) => Box::pin(stack::run_in_project(client, given)).await,
         Command::Cluster(given) => cluster::run(client, given).await,
         Command::Swarm(given) => swarm::run(client, given).await,
         Command::Autolock(given) => autolock::run(client, given).await,
@@ -343,8 +355,6 @@ async fn call(client: &Client, command: Command, node: Option<LocalNode>) -> Res
         Command::Node(given) => node::run(client, given).await,
         Command::Service(given) => Box::pin(service::run(client, given.command)).await,
         Command::Ps(given) => tasks::ps(client, given).await,
-        Command::Restart(given) => Box::pin(service::restart(client, given)).await,
-        Command::Build(given) => Box::pin(build::run(client, *given)).await,
         Command::Access(given) => access::run(client, given).await,
         Command::Network(given) => network::run(client, given).await,
         Command::Status { format, check } => match Box::pin(cluster::status(client, format)).await?

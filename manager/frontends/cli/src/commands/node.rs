@@ -229,6 +229,7 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
     };
     let target = WaitTarget {
         what: format!("Drain of {node}"),
+        stack: None,
         command: format!("skep node ps {node}"),
         watched,
     };

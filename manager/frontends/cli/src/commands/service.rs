@@ -144,17 +144,6 @@ pub(super) struct Update {
     waiting: WaitFlags,
 }
 
-#[derive(Debug, Args)]
-pub(super) struct Restart {
-    #[command(flatten)]
-    confirm: ConfirmFlag,
-    #[command(flatten)]
-    waiting: WaitFlags,
-    /// Name, ID or ID prefix of a service. Several ones restart one after the other
-    #[arg(value_name = "SERVICE", required = true)]
-    services: Vec<String>,
-}
-
 pub(super) async fn run(client: &Client, command: ServiceCommand) -> Result<(), CliError> {
     match command {
         ServiceCommand::Create(given) => Box::pin(create(client, *given)).await,
@@ -283,30 +272,41 @@ async fn update(client: &Client, given: Update) -> Result<(), CliError> {
         .await
 }
 
-pub(super) async fn restart(client: &Client, given: Restart) -> Result<(), CliError> {
-    let names = short_names::expand_all(client, &given.services).await?;
+/// Restarts one service after the other. The names must be full ones.
+pub(super) async fn restart(
+    client: &Client,
+    names: &[String],
+    confirm: ConfirmFlag,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    if names.is_empty() {
+        return Ok(());
+    }
 
     // A mistyped name must fail before the first restart.
-    for view in client.inspect_services(&names).await?.value {
-        let service = client
-            .service(view.service.spec.name.as_str())
-            .await?
-            .value
-            .service;
+    for view in client.inspect_services(names).await?.value {
+        let name = view.service.spec.name;
+        let service = client.service(name.as_str()).await?.value.service;
 
-        let send = async |risks| client.restart_service(&service, risks).await;
-        let watched = given.confirm.send(send).await?;
-        out::line(service.spec.name.as_str())?;
-
-        given
-            .waiting
-            .wait_for_service(client, service.spec.name.as_str(), watched)
+        let watched = match &service.spec.stack {
+            Some(stack) if service.stop.is_stopped => {
+                client
+                    .start_stack(stack, std::slice::from_ref(&name))
+                    .await?
+            }
+            Some(_) | None => {
+                let send = async |risks| client.restart_service(&service, risks).await;
+                confirm.send(send).await?
+            }
+        };
+        waiting
+            .wait_for_service(client, name.as_str(), watched)
             .await?;
     }
     Ok(())
 }
 
-async fn roll_back(
+pub(super) async fn roll_back(
     client: &Client,
     name: &str,
     to: Option<u32>,
@@ -325,7 +325,7 @@ async fn roll_back(
         .await
 }
 
-async fn scale(
+pub(super) async fn scale(
     client: &Client,
     scales: Vec<Scale>,
     confirm: ConfirmFlag,

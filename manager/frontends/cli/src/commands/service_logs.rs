@@ -2,12 +2,14 @@
 
 mod merge;
 
+use super::offline;
 use super::short_names::{self, ShortNames};
-use super::{offline, stack};
+use super::stack::{self, ProjectNameFlag};
 use crate::args::format::Format;
 use crate::args::moment::Moment;
 use crate::error::CliError;
-use crate::render::logs::{self, LineStyle};
+use crate::render::logs::{self, LineStyle, ShortPrefixes};
+use crate::render::style;
 use crate::terminal::out;
 use clap::Args;
 use client::{Client, LogLine, LogOptions, LogSource};
@@ -44,24 +46,35 @@ pub(super) struct LogFlags {
     /// Print the time of each line
     #[arg(long, short)]
     timestamps: bool,
+    /// Print the lines without the names of their tasks
+    #[arg(long, visible_alias = "no-log-prefix")]
+    raw: bool,
+    /// Output format: table (plain lines) or json (one object per line)
+    #[arg(long, default_value = "table")]
+    format: Format,
+}
+
+// The flags for the prefix of `docker service logs`.
+#[derive(Debug, Default, Args)]
+struct SwarmFlags {
     /// Omit task IDs
     #[arg(long)]
     no_task_ids: bool,
-    /// Print the lines without task and node names
-    #[arg(long)]
-    raw: bool,
     /// Print the IDs of the node, service and task before each line
     #[arg(long)]
     details: bool,
     /// Print IDs instead of the names of services and nodes
     #[arg(long)]
     no_resolve: bool,
-    /// Output format: table (plain lines) or json (one object per line)
-    #[arg(long, default_value = "table")]
-    format: Format,
     /// Accepted for compatibility with Docker; skep never truncates IDs
     #[arg(long, hide = true)]
     no_trunc: bool,
+}
+
+/// How a line names its task.
+enum Prefix<'a> {
+    Short(ShortPrefixes),
+    Swarm(&'a SwarmFlags),
 }
 
 #[derive(Debug, Args)]
@@ -71,9 +84,13 @@ pub(super) struct Logs {
     /// Only print this run of a scheduled job; `skep cron ls JOB` lists the numbers
     #[arg(long, value_name = "NUMBER")]
     run: Option<u32>,
-    /// Name of a stack, name or ID of a service, SERVICE.NUMBER (such as web.2), or a task ID
-    /// [default: the stack of the Compose file in this directory]
-    #[arg(value_name = "STACK|SERVICE|TASK")]
+    /// Do not use colors
+    #[arg(long)]
+    no_color: bool,
+    #[command(flatten)]
+    project: ProjectNameFlag,
+    /// A service, SERVICE.NUMBER (such as web.2), or a task ID [default: all services of the stack]
+    #[arg(value_name = "SERVICE|TASK")]
     targets: Vec<String>,
 }
 
@@ -81,6 +98,8 @@ pub(super) struct Logs {
 pub(super) struct ServiceLogs {
     #[command(flatten)]
     flags: LogFlags,
+    #[command(flatten)]
+    swarm: SwarmFlags,
     /// Name or ID of a service, SERVICE.NUMBER (such as web.2), or a task ID
     #[arg(value_name = "SERVICE|TASK", required = true)]
     targets: Vec<String>,
@@ -123,8 +142,15 @@ pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {
     let Logs {
         flags,
         run,
+        no_color,
+        project,
         targets,
     } = given;
+
+    let client = &project.select(client);
+    if no_color {
+        style::enable(false);
+    }
 
     if let Some(number) = run {
         let [job] = &targets[..] else {
@@ -143,7 +169,13 @@ pub(super) async fn run(client: &Client, given: Logs) -> Result<(), CliError> {
     let names = ShortNames::load(client).await?;
     let mut expanded = Vec::new();
     for target in &targets {
-        expanded.extend(names.expand_with_stacks(target)?);
+        let full = names.expand(target)?;
+        if names.is_only_stack(&full) {
+            return Err(CliError::Usage(format!(
+                "{target} is a stack, not a service. To see its logs: skep logs -p {target}"
+            )));
+        }
+        expanded.push(full);
     }
     print(client, expanded, &flags).await
 }
@@ -154,7 +186,7 @@ pub(super) async fn run_for_services(client: &Client, given: ServiceLogs) -> Res
     }
 
     let targets = short_names::expand_all(client, &given.targets).await?;
-    print(client, targets, &given.flags).await
+    print_with(client, targets, &given.flags, Prefix::Swarm(&given.swarm)).await
 }
 
 async fn print_default_stack(client: &Client, flags: &LogFlags) -> Result<(), CliError> {
@@ -163,8 +195,9 @@ async fn print_default_stack(client: &Client, flags: &LogFlags) -> Result<(), Cl
         return offline::print_logs(&own, &flags.for_docker()).await;
     }
 
-    let services = stack::service_ids(client, &name).await?;
-    print(client, services, flags).await
+    let services = client.stack_services(&name).await?;
+    let names = services.iter().map(|it| it.service.spec.name.to_string());
+    print(client, names.collect(), flags).await
 }
 
 /// Returns the tasks on this node if it has no leader. `docker logs` can print them, but no JSON.
@@ -201,6 +234,22 @@ pub(super) async fn print(
     targets: Vec<String>,
     given: &LogFlags,
 ) -> Result<(), CliError> {
+    let stack = stack::project_name(client).ok().flatten();
+    let prefixes = ShortPrefixes::new(stack, &targets);
+    print_with(client, targets, given, Prefix::Short(prefixes)).await
+}
+
+async fn print_with(
+    client: &Client,
+    targets: Vec<String>,
+    given: &LogFlags,
+    prefix: Prefix<'_>,
+) -> Result<(), CliError> {
+    let (short_prefixes, swarm) = match prefix {
+        Prefix::Short(prefixes) => (Some(prefixes), &SwarmFlags::default()),
+        Prefix::Swarm(flags) => (None, flags),
+    };
+
     let now = runtime::clock::wall();
     let seconds = |moment: Option<Moment>| moment.map(|it| it.seconds(now));
     let mut options = LogOptions {
@@ -216,10 +265,11 @@ pub(super) async fn print(
         style: LineStyle {
             is_raw: given.raw,
             has_timestamps: given.timestamps,
-            has_task_ids: !given.no_task_ids,
-            has_details: given.details,
-            has_names: !given.no_resolve,
+            has_task_ids: !swarm.no_task_ids,
+            has_details: swarm.details,
+            has_names: !swarm.no_resolve,
         },
+        short_prefixes,
         merger: Merger::new(given.follow),
         positions: BTreeMap::new(),
         last_response: None,
@@ -248,6 +298,7 @@ pub(super) async fn print(
 struct LogStream {
     format: Format,
     style: LineStyle,
+    short_prefixes: Option<ShortPrefixes>,
     merger: Merger,
     /// The timestamp of the last line of each task.
     positions: BTreeMap<TaskId, String>,
@@ -327,14 +378,19 @@ impl LogStream {
         }
     }
 
-    fn show(&self, line: &LogLine) -> Result<(), CliError> {
+    fn show(&mut self, line: &LogLine) -> Result<(), CliError> {
         match (self.format, line.source) {
             (Format::Json, _) => return out::write(logs::object(line)),
-            (Format::Table, LogSource::Stdout) => out::write(logs::line(line, self.style))?,
-            (Format::Table, LogSource::Stderr) => out::to_stderr(&logs::line(line, self.style)),
+            (Format::Table, LogSource::Stdout) => out::write(self.render(line))?,
+            (Format::Table, LogSource::Stderr) => out::to_stderr(&self.render(line)),
             (Format::Table, LogSource::Notice) => out::warning(&logs::notice(line)),
         }
         Ok(())
+    }
+
+    fn render(&mut self, line: &LogLine) -> Vec<u8> {
+        let prefix = self.short_prefixes.as_mut().map(|it| it.of(line));
+        logs::line(line, self.style, prefix)
     }
 
     fn warn_once(&mut self, error: &CliError) {

@@ -140,26 +140,12 @@ impl ShortNames {
         }
     }
 
-    /// Like [`ShortNames::expand`], but the name of a stack means all its services. A service comes
-    /// first if this is its full name, or its short name in the project's directory.
-    pub(super) fn expand_with_stacks(&self, given: &str) -> Result<Vec<String>, CliError> {
-        if let Ok(Some(service)) = self.find(given)
-            && (service.as_str() == given || matches!(self.project, Project::Stack(_)))
-        {
-            return Ok(vec![service.to_string()]);
-        }
+    /// Whether a stack has this name, and no service does.
+    pub(super) fn is_only_stack(&self, name: &str) -> bool {
+        let mut stacks = self.services.iter().filter_map(|(_, stack)| stack.as_ref());
+        let mut services = self.services.iter().map(|(service, _)| service);
 
-        let mut of_stack = Vec::new();
-        for (service, stack) in &self.services {
-            if stack.as_ref().is_some_and(|it| it.as_str() == given) {
-                of_stack.push(service.to_string());
-            }
-        }
-
-        if of_stack.is_empty() {
-            return Ok(vec![self.expand(given)?]);
-        }
-        Ok(of_stack)
+        stacks.any(|it| it.as_str() == name) && services.all(|it| it.as_str() != name)
     }
 
     /// Like [`ShortNames::expand`], but does not guess outside the project's directory. A second
@@ -258,23 +244,6 @@ mod tests {
         ];
         for (project, given, expected) in cases {
             assert_eq!(text(in_directory_of(project).expand(given)), expected);
-        }
-    }
-
-    #[test]
-    fn the_name_of_a_stack_means_its_services() {
-        for (project, given, expected) in [
-            (None, "notes", "notes_cache notes_web"),
-            (None, "db.1", "shop_db.1"),
-            (None, "shop", "shop_db shop_web shop_shop"),
-            (Some("notes"), "shop", "shop_db shop_web shop_shop"),
-            (Some("shop"), "shop", "shop_shop"),
-        ] {
-            let mut names = in_directory_of(project);
-            let namesake = ("shop_shop".parse().unwrap(), "shop".parse().ok());
-            names.services.push(namesake);
-
-            assert_eq!(names.expand_with_stacks(given).unwrap().join(" "), expected);
         }
     }
 

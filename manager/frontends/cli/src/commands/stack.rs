@@ -1,10 +1,13 @@
-//! `skep stack …`.
+//! `skep stack …`, with the spellings of Docker Swarm. `project` has those of Docker Compose.
 
 mod builds;
 mod compose_files;
 mod compose_projects;
 mod deploy;
 mod follow;
+mod images;
+mod outcome;
+mod project;
 mod removal;
 mod watch;
 
@@ -19,14 +22,17 @@ use crate::error::CliError;
 use crate::render::{history, stacks};
 use crate::terminal::out;
 use clap::{Args, Subcommand, ValueEnum};
-use client::stack::RollbackTarget;
+use client::stack::{ComposeFiles, RollbackTarget};
 use client::{Client, Watched};
 use common::Name;
 use common::stack::ComposeFile;
 use common::stack::git::GitSource;
-use compose_files::{ProjectFlags, StackName};
-pub(super) use compose_files::{default_stack, project_name};
+pub(super) use compose_files::{
+    ProjectFlags, ProjectNameFlag, default_project, default_stack, project_name,
+};
+use compose_files::{StackName, has_file_flags, in_swarm_spelling};
 pub(super) use compose_projects::suggest_takeovers;
+pub(super) use project::{ProjectCommand, run as run_in_project};
 
 const VALUES_ARE_HIDDEN: &str = "variables may be passwords, so only --show-values fills in all";
 
@@ -35,6 +41,7 @@ pub(super) enum StackCommand {
     /// Create or update a stack from Compose files
     #[command(
         alias = "up",
+        mut_args(in_swarm_spelling),
         after_help = "\
 Examples:
   skep stack deploy                              # compose.yml in this directory
@@ -43,10 +50,20 @@ Examples:
   skep stack deploy -c compose.yml -c production.yml --prune shop
   skep stack deploy -c compose.yml shop web      # only `web` and what it depends on"
     )]
-    Deploy(Box<deploy::Deploy>),
+    Deploy {
+        #[command(flatten)]
+        given: Box<deploy::Deploy>,
+        #[command(flatten)]
+        target: deploy::Target,
+    },
     /// Show what `stack deploy` would change, without changing anything
-    #[command(mut_args(deploy::describe_plan))]
-    Plan(Box<deploy::Plan>),
+    #[command(mut_args(deploy::describe_plan), mut_args(in_swarm_spelling))]
+    Plan {
+        #[command(flatten)]
+        given: Box<deploy::Plan>,
+        #[command(flatten)]
+        target: deploy::Target,
+    },
     /// Deploy each new commit of a git repository, with one stack for each folder
     #[command(after_help = "\
 A user that can push to the branch is root on all nodes. Run the command again to deploy at once.
@@ -164,9 +181,13 @@ Examples:
 }
 
 #[derive(Debug, Args)]
+#[command(mut_args(in_swarm_spelling))]
 pub(super) struct Config {
     #[command(flatten)]
     project: ProjectFlags,
+    /// Treat warnings as errors
+    #[arg(long)]
+    strict: bool,
     /// Output format
     #[arg(long, default_value = "yaml")]
     format: FileFormat,
@@ -191,8 +212,10 @@ enum FileFormat {
 
 pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), CliError> {
     match command {
-        StackCommand::Deploy(given) => deploy::deploy(client, *given).await,
-        StackCommand::Plan(given) => deploy::plan(client, *given).await,
+        StackCommand::Deploy { given, target } => {
+            deploy::deploy(client, &given, &target).await.map(drop)
+        }
+        StackCommand::Plan { given, target } => deploy::plan(client, &given, &target).await,
         StackCommand::Follow(given) => follow::follow(client, given).await,
         StackCommand::Unfollow { source } => follow::unfollow(client, source).await,
         StackCommand::LookAtRepository => Box::pin(follow::look_for_leader(client)).await,
@@ -203,12 +226,8 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             watch::skip_restore_point(client, &stack.get(client)?).await
         }
         StackCommand::Cancel { stack } => watch::cancel(client, &stack.get(client)?).await,
-        StackCommand::Config(given) => config(client, &given).await,
-        StackCommand::Ls { format } => {
-            let found = client.stacks().await?;
-            let services = client.silent().services().await?.value;
-            out::write(stacks::list(&found, &services).render(&format)?)
-        }
+        StackCommand::Config(given) => config(&given.project.select(client), &given).await,
+        StackCommand::Ls { format } => list(client, &format).await,
         StackCommand::Ps { style, stack } => {
             let services = service_ids(client, &stack.get(client)?).await?;
             style.print(client.tasks(&services).await?)
@@ -227,24 +246,16 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
             waiting,
             stack,
         } => {
-            let target = if with_data {
-                RollbackTarget::WithData(to)
-            } else {
-                RollbackTarget::Version(to)
-            };
+            let target = roll_back_target(to, with_data);
             deploy::roll_back(client, &stack.get(client)?, target, confirm, &waiting).await
         }
         StackCommand::Stop {
             confirm,
             waiting,
             stack,
-        } => stop(client, &stack.get(client)?, confirm, &waiting).await,
+        } => stop(client, &stack.get(client)?, &[], confirm, &waiting).await,
         StackCommand::Start { waiting, stack } => {
-            let stack = stack.get(client)?;
-            let watched = client.start_stack(&stack).await?;
-            waiting
-                .wait(client, &wait_target("Start", &stack, watched))
-                .await
+            start(client, &stack.get(client)?, &[], &waiting).await
         }
         StackCommand::Rm {
             waiting,
@@ -263,9 +274,24 @@ pub(super) async fn run(client: &Client, command: StackCommand) -> Result<(), Cl
     }
 }
 
-fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
+async fn list(client: &Client, format: &ListFormat) -> Result<(), CliError> {
+    let found = client.stacks().await?;
+    let services = client.silent().services().await?.value;
+    out::write(stacks::list(&found, &services).render(format)?)
+}
+
+fn roll_back_target(version: Option<u32>, with_data: bool) -> RollbackTarget {
+    if with_data {
+        RollbackTarget::WithData(version)
+    } else {
+        RollbackTarget::Version(version)
+    }
+}
+
+fn wait_target(stack: &Name, watched: Watched) -> WaitTarget {
     WaitTarget {
-        what: format!("{change} of {stack}"),
+        what: format!("Stack {stack}"),
+        stack: Some(stack.clone()),
         command: format!("skep stack ps {stack}"),
         watched,
     }
@@ -273,10 +299,11 @@ fn wait_target(change: &str, stack: &Name, watched: Watched) -> WaitTarget {
 
 impl Config {
     /// Any option that concerns local files selects those.
-    fn deployed_stack(&self) -> Option<&Name> {
+    fn deployed_stack(&self, project: &ComposeFiles) -> Option<&Name> {
         let name = self.stack.as_ref()?;
 
-        let has_options = self.project != ProjectFlags::default()
+        let has_options = has_file_flags(project)
+            || self.strict
             || self.format != FileFormat::Yaml
             || self.skip_interpolation
             || !self.services.is_empty();
@@ -284,26 +311,43 @@ impl Config {
     }
 }
 
+/// No services mean all.
 async fn stop(
     client: &Client,
     stack: &Name,
+    services: &[Name],
     confirm: ConfirmFlag,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
-    let send = async |risks| client.stop_stack(stack, risks).await;
+    let send = async |risks| client.stop_stack(stack, services, risks).await;
     let watched = confirm.send(send).await?;
 
-    waiting
-        .wait(client, &wait_target("Stop", stack, watched))
-        .await
+    waiting.wait(client, &wait_target(stack, watched)).await
+}
+
+/// No services mean all.
+async fn start(
+    client: &Client,
+    stack: &Name,
+    services: &[Name],
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let watched = client.start_stack(stack, services).await?;
+    waiting.wait(client, &wait_target(stack, watched)).await
 }
 
 async fn config(client: &Client, given: &Config) -> Result<(), CliError> {
-    if let Some(stack) = given.deployed_stack() {
+    if let Some(stack) = given.deployed_stack(client.project()) {
         return deployed_config(client, stack, given.show_values).await;
     }
 
-    let files = given.project.files(given.stack.as_ref(), &given.services);
+    let project = client.project().clone();
+    let files = ComposeFiles {
+        stack: given.stack.clone().or(project.stack.clone()),
+        services: given.services.clone(),
+        is_strict: given.strict,
+        ..project
+    };
 
     if given.skip_interpolation {
         let merged = client.merge_compose_files(&files)?;
@@ -352,7 +396,7 @@ async fn deployed_config(
     out::write(loaded.render_portable())
 }
 
-pub(super) async fn service_ids(client: &Client, stack: &Name) -> Result<Vec<String>, CliError> {
+async fn service_ids(client: &Client, stack: &Name) -> Result<Vec<String>, CliError> {
     let services = client.stack_services(stack).await?;
     Ok(services
         .iter()

@@ -2,6 +2,7 @@
 
 use super::offline;
 use super::short_names::{self, ShortNames};
+use super::stack::{ProjectNameFlag, project_name};
 use crate::args::filter::TaskFilter;
 use crate::args::format::{Format, ListFormat};
 use crate::args::objects::Ls;
@@ -30,6 +31,8 @@ pub(super) struct TaskListFlags {
 
 #[derive(Debug, Args)]
 pub(super) struct Ps {
+    #[command(flatten)]
+    project: ProjectNameFlag,
     /// Also list previous tasks
     #[arg(long, short)]
     all: bool,
@@ -41,6 +44,7 @@ pub(super) struct Ps {
 }
 
 pub(super) async fn ps(client: &Client, given: Ps) -> Result<(), CliError> {
+    let client = &given.project.select(client);
     let list = &given.style.list;
     if let ListFormat::Plain(format) = list.format
         && list.filters.is_empty()
@@ -52,6 +56,7 @@ pub(super) async fn ps(client: &Client, given: Ps) -> Result<(), CliError> {
         return out::write(status::offline_page(&own, format, out::columns()));
     }
 
+    let stack = project_name(client).ok().flatten();
     let services = if given.services.is_empty() {
         ShortNames::load(client).await?.of_project()
     } else {
@@ -59,19 +64,45 @@ pub(super) async fn ps(client: &Client, given: Ps) -> Result<(), CliError> {
     };
 
     let mut answer = client.tasks(&services).await?;
+    answer.value = tasks::sort_tasks(answer.value);
+
+    // To the managers, no names mean all services. But this stack is down.
+    if stack.is_some() && services.is_empty() {
+        answer.value.clear();
+    }
     if !given.all {
         // The last task of a slot stays even if it has ended, because it shows why none runs.
         let mut slots = BTreeSet::new();
-        answer.value = tasks::sort_tasks(answer.value);
         answer.value.retain(|task| {
             let is_last = slots.insert(task.name());
             !task.state.is_terminal() || is_last && task.desired <= DesiredState::Running
         });
     }
-    given.style.print(answer)
+    if !given.style.is_plain_table() {
+        return given.style.print(answer);
+    }
+
+    let services = client.silent().services().await?.value;
+    let text = tasks::overview(
+        &answer.value,
+        &services,
+        stack.as_ref(),
+        answer.now,
+        out::columns(),
+    );
+    out::write(text)
 }
 
 impl TaskListFlags {
+    fn is_plain_table(&self) -> bool {
+        let list = &self.list;
+        let has_options = list.quiet || self.no_trunc || self.no_resolve;
+
+        matches!(list.format, ListFormat::Plain(Format::Table))
+            && list.filters.is_empty()
+            && !has_options
+    }
+
     pub(super) fn print(&self, answer: Answer<Vec<TaskView>>) -> Result<(), CliError> {
         let mut found = tasks::sort_tasks(answer.value);
         found.retain(|it| tasks::matches(it, &self.list.filters));

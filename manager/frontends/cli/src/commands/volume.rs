@@ -339,6 +339,23 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
     out::lines(&names)
 }
 
+/// Deletes volumes with their standbys and snapshots. The user has seen and confirmed all of those.
+pub(super) async fn delete_confirmed(client: &Client, names: &[String]) -> Result<(), CliError> {
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let removal = VolumeRemoval {
+        volumes: names.to_vec(),
+        ..VolumeRemoval::default()
+    };
+    let command = Command::RemoveVolumes { removal };
+    client.execute(&command, Risks::AcceptAll).await?;
+
+    wait_for_removal(client, names).await?;
+    print_remaining_copies(client, names).await
+}
+
 /// Prints the removed volumes of which a standby or a snapshot remains. Such a copy is only
 /// deleted as a whole, and may also have a volume that the user has not removed.
 async fn print_remaining_copies(client: &Client, removed: &[String]) -> Result<(), CliError> {

@@ -1,5 +1,7 @@
 //! Waits until services have converged, and shows the progress. The managers determine both.
 
+use super::stack::project_name;
+use super::why;
 use crate::args::choices::parse_switch;
 use crate::error::CliError;
 use crate::render::progress::{drain_lines, lines, step_lines};
@@ -7,6 +9,7 @@ use crate::terminal::out;
 use crate::terminal::progress::{Screen, Verbosity};
 use clap::{ArgAction, Args};
 use client::{Client, Watch, Watched};
+use common::Name;
 use common::formats::units::parse_duration;
 use std::time::Duration;
 
@@ -15,6 +18,8 @@ use std::time::Duration;
 pub(super) struct WaitTarget {
     /// The service, stack or drain, such as `Stack shop`.
     pub(super) what: String,
+    /// The stack within which services have short names.
+    pub(super) stack: Option<Name>,
     /// A command that shows its tasks.
     pub(super) command: String,
     pub(super) watched: Watched,
@@ -67,6 +72,7 @@ impl WaitFlags {
     ) -> Result<(), CliError> {
         let target = WaitTarget {
             what: format!("Service {service}"),
+            stack: project_name(client).ok().flatten(),
             command: format!("skep service ps {service}"),
             watched,
         };
@@ -78,7 +84,7 @@ impl WaitFlags {
         if self.detach {
             return Ok(());
         }
-        let WaitTarget { what, command, .. } = target;
+        let command = &target.command;
 
         let mut screen = Screen::open(self.verbosity());
         let mut watch = client.watch(target.watched.clone());
@@ -90,7 +96,10 @@ impl WaitFlags {
         screen.close();
 
         match end {
-            End::Finished(Ok(())) if !self.quiet => out::line(&format!("verify: {what} converged")),
+            End::Finished(Err(error)) if !self.quiet => {
+                why::explain(client, watch.services()).await;
+                Err(error)
+            }
             End::Finished(result) => result,
             End::TimedOut => Err(CliError::Failed(format!(
                 "timed out; the deployment continues in the background: {} (see `{command}`)",
@@ -130,7 +139,7 @@ pub(super) async fn follow(
         } else if status.services.is_empty() {
             screen.show(&step_lines(&status.progress))?;
         } else {
-            screen.show(&lines(&status.services))?;
+            screen.show(&lines(&status.services, target.stack.as_ref()))?;
         }
     }
     Ok(())

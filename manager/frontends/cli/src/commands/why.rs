@@ -7,7 +7,9 @@ use crate::render::why;
 use crate::terminal::out;
 use clap::Args;
 use client::{Client, ErrorKind};
-use common::Name;
+use std::time::Duration;
+
+const EXPLANATION_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct Why {
@@ -46,24 +48,33 @@ pub(super) async fn run(client: &Client, given: Why) -> Result<(), CliError> {
     }
 }
 
-/// Explains on standard error what is wrong with the services of a stack.
-pub(super) async fn explain_stack(client: &Client, stack: &Name) -> Result<(), CliError> {
-    let client = &client.silent();
-    let of_stack = client.stack_services(stack).await?;
-    let is_of_stack = |name: &str| {
-        of_stack
-            .iter()
-            .any(|it| it.service.spec.name.as_str() == name)
-    };
+/// Explains on standard error what is wrong with these services. The command that has waited for
+/// them reports its own error, so this gives up silently.
+pub(super) async fn explain(client: &Client, names: &[String]) {
+    let client = client.silent();
+    let explaining = Box::pin(print_findings(&client, names));
+    drop(tokio::time::timeout(EXPLANATION_LIMIT, explaining).await);
+}
 
+async fn print_findings(client: &Client, names: &[String]) -> Result<(), CliError> {
     let answer = client.diagnose(None).await?;
     let mut services = answer.value;
-    services.retain(|it| is_of_stack(&it.service) && !it.findings.is_empty());
+    services.retain(|it| names.contains(&it.service) && !it.findings.is_empty());
     if services.is_empty() {
         return Ok(());
     }
 
+    // One failure is enough here, and the first one only if it has printed something else.
     let logs = client.last_lines(&services).await;
+    for finding in services.iter_mut().flat_map(|it| &mut it.findings) {
+        finding.failures.truncate(1);
+
+        let latest = finding.failures.first().and_then(|it| logs.get(&it.id));
+        finding
+            .first_failure
+            .take_if(|it| logs.get(&it.id) == latest);
+    }
+
     let text = why::text(&services, &logs, answer.now, out::columns());
     out::to_stderr(format!("\n{text}\n").as_bytes());
     Ok(())

@@ -35,17 +35,6 @@ pub(crate) fn list(domains: &[DomainView]) -> List {
     List::new(domains, columns)
 }
 
-pub(crate) fn summary(domain: &DomainView) -> String {
-    match &domain.problem {
-        None => format!("{} is ready", domain.url),
-        Some(problem) => format!(
-            "{}: {} (see `skep domain ls`)",
-            domain.url,
-            one_line(problem)
-        ),
-    }
-}
-
 pub(crate) fn settings(listed: DomainOverview) -> List {
     let columns: &[Column<'_, DomainOverview>] = &[
         ("HTTP", "HttpPort", &|it| it.proxy.http_port.into()),

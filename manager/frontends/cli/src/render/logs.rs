@@ -1,7 +1,11 @@
-//! Output of `service logs`.
+//! Output of `logs` and `service logs`.
 
+use super::short_name;
+use super::style::Tone;
 use client::{LogLine, LogSource};
+use common::Name;
 use serde_json::json;
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LineStyle {
@@ -11,6 +15,39 @@ pub(crate) struct LineStyle {
     pub(crate) has_task_ids: bool,
     pub(crate) has_details: bool,
     pub(crate) has_names: bool,
+}
+
+/// The prefixes of `skep logs`, such as `web.2 |`. Each task keeps its color, and all are as wide
+/// as the longest so far.
+#[derive(Debug, Default)]
+pub(crate) struct ShortPrefixes {
+    stack: Option<Name>,
+    width: usize,
+    /// The position of each task among those that have printed a line.
+    positions: BTreeMap<String, usize>,
+}
+
+impl ShortPrefixes {
+    /// `expected` has the names of the services, so that their first lines align too.
+    pub(crate) fn new(stack: Option<Name>, expected: &[String]) -> ShortPrefixes {
+        let widths = expected
+            .iter()
+            .map(|it| short_name(it, stack.as_ref()).len() + ".1".len());
+        ShortPrefixes {
+            width: widths.max().unwrap_or_default(),
+            stack,
+            positions: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn of(&mut self, line: &LogLine) -> String {
+        let name = short_name(&line.task_name, self.stack.as_ref());
+        self.width = self.width.max(name.len());
+
+        let next = self.positions.len();
+        let position = *self.positions.entry(line.task_name.clone()).or_insert(next);
+        Tone::Nth(position).paint(&format!("{name:0$} |", self.width)) + " "
+    }
 }
 
 /// Renders a line as a JSON object. Invalid UTF-8 becomes U+FFFD.
@@ -31,15 +68,17 @@ pub(crate) fn object(line: &LogLine) -> String {
     format!("{object}\n")
 }
 
-/// Copies the container's output unchanged, even if it is not UTF-8.
-pub(crate) fn line(line: &LogLine, style: LineStyle) -> Vec<u8> {
+/// Copies the container's output unchanged, even if it is not UTF-8. Without a `prefix`, the line
+/// gets that of `docker service logs`.
+pub(crate) fn line(line: &LogLine, style: LineStyle, prefix: Option<String>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(line.text.len() + 80);
     if style.has_timestamps {
         bytes.extend_from_slice(line.timestamp.as_bytes());
         bytes.push(b' ');
     }
     if !style.is_raw {
-        bytes.extend_from_slice(source(line, style).as_bytes());
+        let prefix = prefix.unwrap_or_else(|| source(line, style));
+        bytes.extend_from_slice(prefix.as_bytes());
     }
     if style.has_details {
         bytes.extend_from_slice(details(line).as_bytes());
@@ -135,12 +174,13 @@ mod tests {
             (style(true, true, true), "2026-03-01T12:00:00.1Z hi\n"),
         ];
         for (style, expected) in cases {
-            let bytes = line(&logged(LogSource::Stdout, b"hi"), style);
+            let bytes = line(&logged(LogSource::Stdout, b"hi"), style, None);
             assert_eq!(String::from_utf8(bytes).expect("text"), expected);
         }
         let bytes = line(
             &logged(LogSource::Stderr, &[0xff]),
             style(true, false, false),
+            None,
         );
         assert_eq!(bytes, [0xff, b'\n'], "invalid UTF-8 is not changed");
     }

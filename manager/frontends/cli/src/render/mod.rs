@@ -8,6 +8,7 @@ pub(super) mod configs;
 pub(super) mod contexts;
 pub(super) mod dashboard;
 pub(super) mod domains;
+pub(super) mod endpoints;
 pub(super) mod events;
 pub(super) mod forecast;
 pub(super) mod history;
@@ -30,6 +31,7 @@ pub(super) mod services;
 pub(super) mod snapshots;
 pub(super) mod stacks;
 pub(super) mod status;
+pub(super) mod style;
 pub(super) mod tasks;
 pub(super) mod top;
 pub(super) mod usage;
@@ -39,6 +41,7 @@ pub(super) mod why;
 #[cfg(test)]
 pub(super) mod samples;
 
+use common::Name;
 pub(super) use common::formats::text::one_line;
 use common::formats::text::wrapped;
 use common::formats::units::display_age;
@@ -75,6 +78,12 @@ fn align(text: &str) -> String {
         .into_inner()
         .expect("flushing to a vector cannot fail");
     String::from_utf8(bytes).expect("padding keeps UTF-8 valid")
+}
+
+/// Returns `web.1` for `shop_web.1` within the stack `shop`.
+pub(super) fn short_name<'a>(name: &'a str, stack: Option<&Name>) -> &'a str {
+    let short = stack.and_then(|it| name.strip_prefix(it.as_str())?.strip_prefix('_'));
+    short.unwrap_or(name)
 }
 
 /// Writes one object per line.

@@ -1,8 +1,11 @@
 //! The texts of progress lines. `terminal::progress` draws them.
 
-use super::one_line;
+use super::style::Tone;
+use super::{one_line, short_name};
 use client::views::WatchedService;
-use common::status::{Progress, ServiceStatus, TaskView};
+use common::Name;
+use common::status::{Progress, TaskView};
+use common::task::TaskState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -10,105 +13,158 @@ use std::time::{Duration, Instant};
 /// A message is printed again if it was absent for this long.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
+/// With more nodes, a line only counts them.
+const NAMED_NODES_MAX: usize = 5;
+
+/// The symbol in front of a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mark {
+    Working,
+    Done,
+    Failed,
+}
+
+/// The state of one service or step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
+    mark: Mark,
     text: String,
-    /// An error, or what the service or task waits for.
+    /// Its nodes, an error, or what it waits for.
     detail: String,
 }
 
 impl Line {
+    /// Returns the line of a step that is under way.
     pub(crate) fn new(text: String, detail: String) -> Line {
-        Line { text, detail }
-    }
-
-    fn without_detail(text: String) -> Line {
         Line {
+            mark: Mark::Working,
             text,
-            detail: String::new(),
+            detail,
         }
+    }
+}
+
+impl Mark {
+    fn of(progress: &Progress) -> Mark {
+        match progress {
+            Progress::Progressing { .. } => Mark::Working,
+            Progress::Converged => Mark::Done,
+            Progress::Failed { .. } => Mark::Failed,
+        }
+    }
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&match self {
+            Mark::Working => Tone::Notable.paint("•"),
+            Mark::Done => Tone::Good.paint("✓"),
+            Mark::Failed => Tone::Bad.paint("✗"),
+        })
     }
 }
 
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let colon = if self.detail.is_empty() { "" } else { ": " };
-        write!(f, "{}{colon}{}", self.text, one_line(&self.detail))
+        write!(f, "  {} {}", self.mark, self.text)?;
+        if self.detail.is_empty() {
+            return Ok(());
+        }
+
+        let tone = match self.mark {
+            Mark::Working | Mark::Done => Tone::Faint,
+            Mark::Failed => Tone::Bad,
+        };
+        write!(f, "  {}", tone.paint(&one_line(&self.detail)))
     }
 }
 
-/// Returns a summary, and a line for each slot of a single service, or else for each service.
-pub(crate) fn lines(services: &[WatchedService]) -> Vec<Line> {
-    if let [service] = services {
-        let summary = format!("overall progress: {}", count(&service.status));
-        let mut lines = vec![Line::without_detail(summary)];
-        lines.extend(service.tasks.iter().map(task_line));
-        return lines;
-    }
+/// Returns a line for each service. Those of `stack` have their short names.
+pub(crate) fn lines(services: &[WatchedService], stack: Option<&Name>) -> Vec<Line> {
+    let names = services.iter().map(|it| short_name(&it.name, stack));
+    let width = names.map(str::len).max().unwrap_or_default();
 
-    let is_converged = |it: &&WatchedService| it.status.progress == Progress::Converged;
-    let converged = services.iter().filter(is_converged).count();
-    let summary = format!("{converged} of {} services converged", services.len());
-
-    let mut lines = vec![Line::without_detail(summary)];
-    lines.extend(services.iter().map(service_line));
-    lines
+    let line = |service: &WatchedService| {
+        let name = short_name(&service.name, stack);
+        let status = &service.status;
+        Line {
+            mark: Mark::of(&status.progress),
+            text: format!("{name:width$}  {}/{}", status.converged, status.desired),
+            detail: detail(service),
+        }
+    };
+    services.iter().map(line).collect()
 }
 
 /// Returns what a step without services does, such as taking a snapshot.
 pub(crate) fn step_lines(progress: &Progress) -> Vec<Line> {
     match progress {
-        Progress::Progressing { reason } => vec![Line::without_detail(one_line(reason))],
+        Progress::Progressing { reason } => vec![Line::new(one_line(reason), String::new())],
         Progress::Converged | Progress::Failed { .. } => Vec::new(),
     }
 }
 
-/// Returns what the drain waits for, and a line for each service whose tasks move.
+/// Returns a line for each service whose tasks move, and what the drain waits for.
 pub(crate) fn drain_lines(services: &[WatchedService], progress: &Progress) -> Vec<Line> {
-    let summary = match progress {
-        Progress::Converged => Line::without_detail("drained".to_owned()),
-        Progress::Progressing { reason } | Progress::Failed { reason, .. } => Line {
-            text: "draining".to_owned(),
-            detail: reason.clone(),
-        },
+    let (text, detail) = match progress {
+        Progress::Converged => ("drained", ""),
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => {
+            ("draining", reason.as_str())
+        }
     };
-    std::iter::once(summary)
-        .chain(services.iter().map(service_line))
-        .collect()
+
+    let mut all = lines(services, None);
+    all.push(Line {
+        mark: Mark::of(progress),
+        ..Line::new(text.to_owned(), detail.to_owned())
+    });
+    all
 }
 
-fn count(status: &ServiceStatus) -> String {
-    let ServiceStatus {
-        converged,
-        desired,
-        stopping,
-        ..
-    } = status;
-
-    match (desired, stopping) {
-        (0, 0) => "no tasks".to_owned(),
-        (0, _) => format!("{stopping} stopping"),
-        (_, 0) => format!("{converged} out of {desired} tasks"),
-        (_, _) => format!("{converged} out of {desired} tasks, {stopping} stopping"),
-    }
-}
-
-fn task_line(task: &TaskView) -> Line {
-    Line {
-        text: task.summary(),
-        detail: task.remark.clone(),
-    }
-}
-
-fn service_line(service: &WatchedService) -> Line {
-    let detail = match &service.status.progress {
-        Progress::Converged => String::new(),
-        Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason.clone(),
+/// Returns where the service runs, or else what holds it up.
+fn detail(service: &WatchedService) -> String {
+    let reason = match &service.status.progress {
+        Progress::Converged => return places(service),
+        Progress::Progressing { reason } | Progress::Failed { reason, .. } => reason,
     };
-    Line {
-        text: format!("{}: {}", service.name, count(&service.status)),
-        detail,
+
+    // The tasks of a service that stops only show how they ended earlier.
+    if service.status.desired == 0 {
+        return reason.clone();
     }
+
+    let is_done = |it: &&TaskView| {
+        matches!(it.state, TaskState::Running | TaskState::Complete) && it.remark.is_empty()
+    };
+    let awaited = Vec::from_iter(service.tasks.iter().filter(|it| !is_done(it)));
+    if let Some(task) = awaited.iter().find(|it| !it.remark.is_empty()) {
+        return task.remark.clone();
+    }
+
+    match awaited.first() {
+        Some(task) if service.status.stopping == 0 && task.node.is_some() => {
+            format!("starting on {}", task.node_name)
+        }
+        Some(_) | None => reason.clone(),
+    }
+}
+
+fn places(service: &WatchedService) -> String {
+    let status = &service.status;
+    if status.running == 0 {
+        let word = if status.desired > 0 {
+            "completed"
+        } else {
+            "not running"
+        };
+        return word.to_owned();
+    }
+
+    let nodes = BTreeSet::from_iter(service.tasks.iter().map(|it| it.node_name.as_str()));
+    if nodes.len() > NAMED_NODES_MAX {
+        return format!("{} nodes", nodes.len());
+    }
+    Vec::from_iter(nodes).join(", ")
 }
 
 /// Selects new messages for a file or a pipe. Without that, a task that fails repeatedly would
@@ -132,7 +188,7 @@ impl PrintedLines {
         for line in lines {
             // Numbers in the detail change all the time, as in `pulling redis (1 of 30 MiB)`.
             let without_numbers = line.detail.replace(|it: char| it.is_ascii_digit(), "");
-            let message = format!("{}: {without_numbers}", line.text);
+            let message = format!("{} {}: {without_numbers}", line.mark, line.text);
             if !self.earlier.contains_key(&message) && !self.current.contains(&message) {
                 new += &format!("{line}\n");
             }
@@ -145,59 +201,62 @@ impl PrintedLines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::samples::history;
-    use expect_test::{Expect, expect};
+    use crate::render::samples::task;
+    use common::status::ServiceStatus;
+    use expect_test::expect;
 
-    fn service(name: &str, progress: Progress) -> WatchedService {
+    fn service(name: &str, progress: Progress, state: TaskState, remark: &str) -> WatchedService {
+        let running = u32::from(state == TaskState::Running);
         let status = ServiceStatus {
-            running: 1,
-            desired: 3,
+            running,
+            desired: 1,
             completed: 0,
-            converged: 1,
-            stopping: u32::from(progress == Progress::Converged),
+            converged: running,
+            stopping: 0,
             progress,
         };
+        let task = TaskView {
+            remark: remark.to_owned(),
+            ..task(1, 1, state, 0)
+        };
+
         WatchedService {
             name: name.to_owned(),
             status,
-            tasks: history(),
+            tasks: vec![task],
         }
     }
 
-    fn check(services: &[WatchedService], expected: Expect) {
-        let lines: String = lines(services).iter().map(|it| format!("{it}\n")).collect();
-        expected.assert_eq(&lines);
-    }
-
     #[test]
-    fn one_service_shows_its_tasks_and_several_show_their_progress() {
-        let reason = "web.2: preparing on rasp12: pulling\nredis".to_owned();
-        let web = service("web", Progress::Progressing { reason });
-        check(
-            std::slice::from_ref(&web),
-            expect![[r#"
-            overall progress: 1 out of 3 tasks
-            web.10: pending: no suitable node: 2 lack memory (need 512MiB, best has 300MiB)
-            web.1: rejected on rasp12: No such image: consumer:latest (manifest unknown)
-            web.1: failed on rasp11: task: non-zero exit (1)
-            web.2: preparing on rasp12: pulling redis (1 of 30 MiB)
-            web.1: running on rasp11
-        "#]],
-        );
-        check(
-            &[service("db", Progress::Converged), web],
-            expect![[r#"
-            1 of 2 services converged
-            db: 1 out of 3 tasks, 1 stopping
-            web: 1 out of 3 tasks: web.2: preparing on rasp12: pulling redis
-        "#]],
-        );
-        check(
-            &[],
-            expect![[r#"
-            0 of 0 services converged
-        "#]],
-        );
+    fn each_service_has_one_line_with_its_nodes_or_its_obstacle() {
+        let busy = || Progress::Progressing {
+            reason: "update in progress".to_owned(),
+        };
+        let failed = Progress::Failed {
+            reason: String::new(),
+            exit_code: None,
+        };
+        let services = [
+            service("shop_db", Progress::Converged, TaskState::Running, ""),
+            service("shop_cache", busy(), TaskState::Preparing, "pulling\nredis"),
+            service("shop_api", busy(), TaskState::Starting, ""),
+            service("shop_mail", busy(), TaskState::Running, ""),
+            service("web", failed, TaskState::Failed, "exited with code 1"),
+        ];
+
+        let shown = lines(&services, "shop".parse().ok().as_ref());
+        expect![[r#"
+            ✓ db     1/1  rasp11
+            • cache  0/1  pulling redis
+            • api    0/1  starting on rasp11
+            • mail   1/1  update in progress
+            ✗ web    0/1  exited with code 1
+        "#]]
+        .assert_eq(&String::from_iter(
+            shown
+                .iter()
+                .map(|it| it.to_string().trim_start().to_owned() + "\n"),
+        ));
     }
 
     #[test]
@@ -205,29 +264,26 @@ mod tests {
         let start = Instant::now();
         let mut printed = PrintedLines::default();
         let mut print = |seconds, text: &str, detail: &str| {
-            let line = Line {
-                text: text.to_owned(),
-                detail: detail.to_owned(),
-            };
+            let line = Line::new(text.to_owned(), detail.to_owned());
             printed.new_messages(&[line], start + Duration::from_secs(seconds))
         };
         assert_eq!(
             print(0, "web.1: preparing", "1 of 3 MiB"),
-            "web.1: preparing: 1 of 3 MiB\n"
+            "  • web.1: preparing  1 of 3 MiB\n"
         );
         assert_eq!(print(1, "web.1: preparing", "2 of 3 MiB"), "");
         assert_eq!(
             print(2, "web.1: rejected", "no disk"),
-            "web.1: rejected: no disk\n"
+            "  • web.1: rejected  no disk\n"
         );
         for seconds in (3..300).step_by(2) {
             assert_eq!(print(seconds, "web.1: preparing", "1 of 3 MiB"), "");
             assert_eq!(print(seconds + 1, "web.1: rejected", "no disk"), "");
         }
-        assert_eq!(print(400, "web.1: running", ""), "web.1: running\n");
+        assert_eq!(print(400, "web.1: running", ""), "  • web.1: running\n");
         assert_eq!(
             print(500, "web.1: rejected", "no disk"),
-            "web.1: rejected: no disk\n"
+            "  • web.1: rejected  no disk\n"
         );
     }
 }

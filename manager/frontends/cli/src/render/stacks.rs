@@ -2,12 +2,15 @@
 
 use super::output::{Column, List};
 use super::ports::format_ports;
+use super::style::Tone;
 use super::{json_lines, short_digest};
 use crate::args::format::Format;
 use client::spec_diff::{Difference, differences};
 use client::views::ServiceView;
 use common::image::ImageRef;
 use common::network::PortMode;
+use common::service::ServiceSpec;
+use common::service::placeholder::secrets::SecretPlaceholder;
 use common::stack::git::{RepositoryView, short_commit};
 use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ReplacedTask, ServicePlan};
 use common::status::Progress;
@@ -112,7 +115,7 @@ fn status(stack: &str, services: &[ServiceView]) -> String {
     ];
     match groups.iter().find(|(_, names)| !names.is_empty()) {
         Some((label, names)) => format!("{label} {}", names.join(", ")),
-        None => "converged".to_owned(),
+        None => "running".to_owned(),
     }
 }
 
@@ -228,6 +231,15 @@ impl ActionKind {
         }
     }
 
+    fn tone(self) -> Tone {
+        match self {
+            ActionKind::Create => Tone::Good,
+            ActionKind::Update | ActionKind::Orphan => Tone::Notable,
+            ActionKind::Remove => Tone::Bad,
+            ActionKind::Keep => Tone::Faint,
+        }
+    }
+
     fn name_in_json(self) -> &'static str {
         match self {
             ActionKind::Create => "create",
@@ -240,7 +252,9 @@ impl ActionKind {
 }
 
 fn service_lines(plan: &ServicePlan) -> Vec<String> {
-    let mut first = format!("  {} {}", ActionKind::of(plan).symbol(), plan.name);
+    let kind = ActionKind::of(plan);
+    let heading = format!("{} {}", kind.symbol(), plan.name);
+    let mut first = format!("  {}", kind.tone().paint(&heading));
     let mut details: Vec<String> = Vec::new();
     match &plan.action {
         PlannedAction::Create { spec } => {
@@ -256,11 +270,16 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
         }
         PlannedAction::Update { old, new, replaced } => {
             for change in differences(old, new) {
-                details.push(format!("{}: {}", change.compose_key(), change.change()));
+                if !change.is_of_variables() {
+                    details.push(format!("{}: {}", change.compose_key(), change.change()));
+                }
+            }
+            for variable in &plan.changed_variables {
+                details.push(describe_variable(new, variable));
             }
             details.sort();
             for task in replaced {
-                details.push(format!("replaces {}", describe(task)));
+                details.push(Tone::Faint.paint(&format!("replaces {}", describe(task))));
             }
         }
         PlannedAction::Keep => {}
@@ -268,7 +287,7 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
             details.extend(tasks.iter().map(|it| format!("stops {}", describe(it))));
         }
         PlannedAction::Orphan => {
-            first += ": orphaned, not in the Compose files (--prune removes it)";
+            first += ": orphaned, not in the Compose files (--remove-orphans removes it)";
         }
     }
     details.extend(plan.volumes.iter().map(ToString::to_string));
@@ -276,6 +295,23 @@ fn service_lines(plan: &ServicePlan) -> Vec<String> {
     std::iter::once(first)
         .chain(details.iter().map(|it| format!("      {it}")))
         .collect()
+}
+
+/// The value may be a password, so this names only the variable.
+fn describe_variable(spec: &ServiceSpec, variable: &str) -> String {
+    let placeholder = SecretPlaceholder::Variable(variable).to_string();
+
+    // A value from an `env_file` has no variable that the user would know.
+    let mut entries = spec
+        .task
+        .container
+        .env
+        .iter()
+        .filter_map(|it| it.split_once('='));
+    match entries.find(|(_, value)| *value == placeholder) {
+        Some((name, _)) => format!("environment[{name}] has a new value"),
+        None => format!("${{{variable}}} has a new value"),
+    }
 }
 
 fn describe(task: &ReplacedTask) -> String {
@@ -333,6 +369,9 @@ fn as_json(plan: &ServicePlan) -> Value {
     if let PlannedAction::Create { spec } = &plan.action {
         let constraints = spec.task.constraints.iter().map(ToString::to_string);
         object["Constraints"] = constraints.collect();
+    }
+    if !plan.changed_variables.is_empty() {
+        object["ChangedVariables"] = json!(plan.changed_variables);
     }
     if !plan.volumes.is_empty() {
         object["Volumes"] = super::volumes::locations_as_json(&plan.volumes);
@@ -398,6 +437,7 @@ mod tests {
             name: name.parse().expect("a name"),
             action,
             volumes: Vec::new(),
+            changed_variables: Vec::new(),
         };
         vec![
             plan(
@@ -528,6 +568,39 @@ mod tests {
     }
 
     #[test]
+    fn a_plan_has_no_defaults_and_no_values_of_variables() {
+        let old = full_service().service.spec;
+        let mut new = old.clone();
+        new.domains
+            .push("blog.local:2368".parse().expect("a route"));
+        Arc::make_mut(&mut new.task).container.env = vec![
+            r#"A=db://{{variable "PASSWORD"}}@db"#.to_owned(),
+            r#"B={{variable "WEB__B"}}"#.to_owned(),
+        ];
+
+        let plan = ServicePlan {
+            name: old.name.clone(),
+            action: PlannedAction::Update {
+                old: Box::new(old),
+                new: Box::new(new),
+                replaced: Vec::new(),
+            },
+            volumes: Vec::new(),
+            changed_variables: vec!["PASSWORD".to_owned(), "WEB__B".to_owned()],
+        };
+        let expected = [
+            "  ~ web",
+            "      ${PASSWORD} has a new value",
+            "      environment[A]: 1 -> db://${PASSWORD}@db",
+            "      environment[B] has a new value",
+            "      environment[B]: 2 -> ${WEB__B}",
+            "      x-domain[blog.local].name: (none) -> blog.local",
+            "      x-domain[blog.local].port: (none) -> 2368",
+        ];
+        assert_eq!(service_lines(&plan), expected);
+    }
+
+    #[test]
     fn plans_as_text() {
         let new_configs = ["app_conf".to_owned()];
         let context = PlanContext {
@@ -549,7 +622,7 @@ mod tests {
                   volume data: on rasp11
               - old
                   stops web.1 on rasp11
-              ? odd: orphaned, not in the Compose files (--prune removes it)
+              ? odd: orphaned, not in the Compose files (--remove-orphans removes it)
               ~ web
                   environment[A]: 1 -> 2
                   environment[B]: 2 -> (none)
@@ -596,8 +669,8 @@ mod tests {
         }];
         expect![[r#"
             NAME      SERVICES   STATUS
-            shop      5          converged
-            {"Commit":"","Name":"shop","Services":"5","Status":"converged"}
+            shop      5          running
+            {"Commit":"","Name":"shop","Services":"5","Status":"running"}
         "#]]
         .assert_eq(&(list(&stacks, &[]).table() + &list(&stacks, &[]).json()));
     }

@@ -1,5 +1,6 @@
 //! Output of `skep status`.
 
+use super::style::Tone;
 use super::why::remedy_as_json;
 use super::{table, wrapped};
 use crate::args::format::Format;
@@ -110,7 +111,7 @@ pub fn as_text(status: &ClusterStatus, columns: Option<usize>) -> String {
     let mut text = section("Needs attention:", &problems, columns);
     text += &section("In progress:", &progress, columns);
     if text.is_empty() {
-        text += "Nothing needs attention.\n";
+        text += &Tone::Good.paint_lines("Nothing needs attention.");
     }
 
     text.push('\n');
@@ -130,7 +131,7 @@ fn section(heading: &str, entries: &[Entry<'_>], columns: Option<usize>) -> Stri
         return String::new();
     }
 
-    let mut text = format!("{heading}\n");
+    let mut text = Tone::Strong.paint_lines(heading);
     for entry in entries {
         text += &item("", entry.cause, columns);
         text.extend(entry.effects.iter().map(|it| item("  ", it, columns)));
@@ -140,18 +141,19 @@ fn section(heading: &str, entries: &[Entry<'_>], columns: Option<usize>) -> Stri
 
 /// A command stays on one line, so that it can be copied.
 fn item(indent: &str, problem: &Problem, columns: Option<usize>) -> String {
-    let mut text = wrapped(&format!("{indent}- "), &problem.text(), columns);
+    let headline = wrapped(&format!("{indent}- "), &problem.text(), columns);
+    let mut text = Tone::of(problem.severity).paint_lines(&headline);
 
     if problem
         .remedies
         .iter()
         .all(|it| it.command != problem.command)
     {
-        text += &format!("{indent}    {}\n", problem.command);
+        text += &format!("{indent}    {}\n", Tone::Link.paint(&problem.command));
     }
     for remedy in &problem.remedies {
         text += &format!("{indent}  To {}:\n", remedy.purpose);
-        text += &format!("{indent}    {}\n", remedy.command);
+        text += &format!("{indent}    {}\n", Tone::Link.paint(&remedy.command));
     }
     text
 }

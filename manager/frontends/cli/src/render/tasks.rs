@@ -1,14 +1,17 @@
-//! Output of `service ps`, `node ps` and `stack ps`.
+//! Output of `ps`, `service ps`, `node ps` and `stack ps`.
 
 use super::output::{Column, List};
 use super::ports::format_ports;
-use super::{display_image, display_version, one_line, wrapped};
+use super::style::Tone;
+use super::{display_image, display_version, one_line, short_name, wrapped};
 use crate::args::filter::{TaskFilter, passes};
-use common::Stamp;
+use client::views::ServiceView;
 use common::formats::units::display_age;
-use common::network::PortMode;
+use common::network::{Port, PortMode};
+use common::service::Service;
 use common::status::TaskView;
 use common::task::TaskState;
+use common::{Name, Stamp};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -98,6 +101,85 @@ pub(crate) fn list(tasks: &[TaskView], now: Stamp, width: Width) -> List {
         list.hide("PRIMARY");
     }
     list
+}
+
+/// The table of `skep ps`, with the columns that a user of Compose looks for. Remarks are below
+/// their rows.
+pub(crate) fn overview(
+    tasks: &[TaskView],
+    services: &[ServiceView],
+    stack: Option<&Name>,
+    now: Stamp,
+    columns: Option<usize>,
+) -> String {
+    let ports = |task: &TaskView| {
+        let service = services.iter().find(|it| it.service.id == task.service);
+        let mut texts = vec![host_ports(task)];
+        if let Some(view) = service
+            && task.state == TaskState::Running
+        {
+            texts.push(ingress_ports(&view.service));
+        }
+
+        texts.retain(|it| !it.is_empty());
+        texts.join(", ")
+    };
+    let shown: &[Column<'_, TaskView>] = &[
+        ("NAME", "", &|it| short_name(&it.name(), stack).into()),
+        ("IMAGE", "", &|it| display_image(&it.image).into()),
+        ("NODE", "", &|it| it.node_name.as_str().into()),
+        ("STATUS", "", &|it| status(it, now).into()),
+        ("PORTS", "", &|it| ports(it).into()),
+    ];
+    let list = List::new(tasks, shown);
+    let table = list
+        .narrowed(&["IMAGE"], columns.unwrap_or(usize::MAX))
+        .table();
+
+    let mut rows = table.lines();
+    let mut text = Tone::Strong.paint_lines(rows.next().unwrap_or_default());
+    for (row, task) in rows.zip(tasks) {
+        let status = status(task, now);
+        text += &row.replacen(&status, &tone(task).paint(&status), 1);
+        text.push('\n');
+
+        if !task.remark.is_empty() {
+            text += &Tone::Faint.paint_lines(&wrapped("    ", &task.remark, columns));
+        }
+    }
+    text
+}
+
+/// Returns the state as Docker words it for a container, such as `Up 3 minutes`.
+fn status(task: &TaskView, now: Stamp) -> String {
+    if task.node_is_down && !task.state.is_terminal() {
+        return "Node is down".to_owned();
+    }
+    if task.state != TaskState::Running {
+        return current_state(task, now);
+    }
+    format!("Up {}", display_age(task.since.age(now)).to_lowercase())
+}
+
+fn tone(task: &TaskView) -> Tone {
+    if task.failure.is_some() || task.node_is_down && !task.state.is_terminal() {
+        Tone::Bad
+    } else if task.state == TaskState::Running {
+        Tone::Good
+    } else if task.state.is_terminal() {
+        Tone::Faint
+    } else {
+        Tone::Notable
+    }
+}
+
+fn ingress_ports(service: &Service) -> String {
+    let with_number = |(number, port): (u16, &Port)| Port {
+        published: Some(number),
+        ..port.clone()
+    };
+    let ports = Vec::from_iter(service.ingress_ports().map(with_number));
+    format_ports(&ports, PortMode::Ingress)
 }
 
 /// If the table is too wide, errors move below their rows, and columns are left out.

@@ -3,11 +3,13 @@
 use super::display_labels;
 use super::output::{Column, Inspected, List};
 use super::progress::Line;
+use super::style::Tone;
 use crate::args::filter::{VolumeFilter, passes};
 use client::docker_json::{self, VOLUME_SCOPE, volume_driver};
 use client::volume_summary as summary;
 use common::NodeId;
 use common::status::VolumeLocation;
+use common::status::volume::SnapshotView;
 use common::status::volume::{CopyState, CopyView, HolderView, VolumeView};
 use serde_json::{Value, json};
 
@@ -146,6 +148,26 @@ pub(crate) fn pending_removal(volume: &VolumeView, holder: &HolderView) -> Strin
 
 pub(crate) fn inspect(volumes: &[VolumeView]) -> Inspected {
     Inspected::new(&volumes.iter().map(docker_json::volume).collect::<Vec<_>>())
+}
+
+/// Lists what is lost if these volumes are deleted.
+pub(crate) fn deletion(volumes: &[VolumeView]) -> String {
+    let mut text = "This permanently deletes:\n".to_owned();
+
+    for volume in volumes {
+        let nodes = Vec::from_iter(volume.holders.iter().map(|it| it.node_name.as_str()));
+        text += &format!("  volume {}", Tone::Strong.paint(&volume.name));
+        if !nodes.is_empty() {
+            text += &format!(" on {}", nodes.join(", "));
+        }
+        text.push('\n');
+
+        for snapshot in &volume.snapshots {
+            let SnapshotView { id, kind, .. } = snapshot;
+            text += &format!("    snapshot {id} ({kind}) on {}\n", snapshot.node_name);
+        }
+    }
+    text
 }
 
 #[cfg(test)]

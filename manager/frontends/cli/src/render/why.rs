@@ -1,6 +1,7 @@
 //! Output of `skep why`.
 
 use super::status::problem_as_json;
+use super::style::Tone;
 use super::{json_lines, one_line, wrapped};
 use client::LastLines;
 use common::Stamp;
@@ -34,7 +35,7 @@ pub(crate) fn text(
 }
 
 fn page(diagnosis: &Diagnosis, logs: &LastLines, now: Stamp, columns: Option<usize>) -> String {
-    let mut text = wrapped("", &summary(diagnosis), columns);
+    let mut text = Tone::Strong.paint_lines(&wrapped("", &summary(diagnosis), columns));
     for volume in &diagnosis.volumes {
         text += &wrapped("  ", &volume.to_string(), columns);
     }
@@ -85,7 +86,8 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         1..=TASK_NAMES_MAX => tasks.join(", ") + ": ",
         count => format!("{} and {} more: ", tasks[0], count - 1),
     };
-    let mut text = wrapped("", &format!("{tasks}{cause}"), columns);
+    let headline = wrapped("", &format!("{tasks}{cause}"), columns);
+    let mut text = Tone::of(problem.severity).paint_lines(&headline);
 
     let width = nodes.keys().map(String::len).max().unwrap_or_default();
     for (node, reason) in nodes {
@@ -142,7 +144,7 @@ pub(super) fn remedy_as_text(remedy: &Remedy) -> String {
     format!(
         "  To {}:\n    {}\n",
         remedy.purpose,
-        one_line(&remedy.command)
+        Tone::Link.paint(&one_line(&remedy.command))
     )
 }
 

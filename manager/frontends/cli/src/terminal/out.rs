@@ -2,6 +2,7 @@
 //! output goes through this module.
 
 use crate::error::CliError;
+use crate::render::style::Tone;
 use console::Term;
 use std::io::{self, Write};
 
@@ -50,11 +51,11 @@ pub(crate) fn warnings(texts: impl IntoIterator<Item = impl AsRef<str>>) {
 }
 
 pub(crate) fn warning(text: &str) {
-    note(&format!("warning: {text}"));
+    note(&format!("{} {text}", Tone::Notable.paint("warning:")));
 }
 
 pub(crate) fn error(text: &str) {
-    note(&format!("error: {text}"));
+    note(&format!("{} {text}", Tone::Bad.paint("error:")));
 }
 
 /// Prints information that is neither a warning nor an error.

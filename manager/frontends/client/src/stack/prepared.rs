@@ -20,6 +20,7 @@ use common::{Name, NodeId};
 use compose::Loaded;
 use compose::model::Content;
 use compose::spec::{DeclaredConfig, PathRemark, SentFiles, Specs, Surroundings};
+use runtime::sealing::SecretsKey;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -198,8 +199,8 @@ impl Client {
         for (service, values) in variables {
             let header = ConfigHeader {
                 kind: ConfigKind::Variables,
+                labels: digests_of_variables(&key, &service, &values),
                 name: service,
-                labels: BTreeMap::new(),
             };
             sealed.push(configs::seal(&key, header, &encode(&values))?);
         }
@@ -208,7 +209,7 @@ impl Client {
 
     /// Returns the node on which this program runs. Over a remote connection, `self` would be the
     /// manager that answers.
-    pub(super) async fn own_node(&self) -> Result<Option<NodeId>, Error> {
+    pub async fn own_node(&self) -> Result<Option<NodeId>, Error> {
         match self.address() {
             // The user of a client within the daemon is at another machine.
             Address::Socket(_) if !self.is_in_process() => {}
@@ -350,6 +351,22 @@ impl Accepted {
             deployment: Deployment(deployment),
         })
     }
+}
+
+/// Lets a plan name the variables that have changed. The digests depend on the cluster's key, the
+/// service and the name, so they don't help to guess a value, or to find an equal one.
+fn digests_of_variables(
+    key: &SecretsKey,
+    service: &Name,
+    variables: &Variables,
+) -> BTreeMap<String, String> {
+    let mut digests = BTreeMap::new();
+    for (name, value) in variables {
+        let digest = key.digest(&encode(&(service, name, value)));
+        let start = digest.0.first_chunk().expect("a digest has 32 bytes");
+        digests.insert(name.clone(), format!("{:x}", u64::from_le_bytes(*start)));
+    }
+    digests
 }
 
 fn encode(content: &impl Serialize) -> Zeroizing<Vec<u8>> {

@@ -1,7 +1,7 @@
 //! `skep exec`.
 
 use super::find::{TASK_HELP, find_task, find_tasks};
-use super::terminal::{self, TerminalFlags};
+use super::terminal::{self, Streams, TerminalFlags};
 use crate::args::process::ProcessFlags;
 use crate::error::CliError;
 use crate::terminal::out;
@@ -9,7 +9,6 @@ use clap::Args;
 use client::{Client, access};
 use common::status::TaskView;
 use futures_util::{StreamExt as _, stream};
-use std::io::IsTerminal as _;
 
 const TASKS_AT_ONCE: usize = 16;
 /// A longer line is printed in parts.
@@ -37,20 +36,23 @@ pub(crate) struct Exec {
 pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError> {
     if given.command.is_empty() {
         given.command = access::SHELL.map(str::to_owned).into();
-        given.terminal = TerminalFlags {
-            interactive: true,
-            tty: std::io::stdin().is_terminal(),
-        };
     }
-    given.terminal.check()?;
+    let streams = if given.all {
+        Streams {
+            has_input: false,
+            has_tty: false,
+        }
+    } else {
+        given.terminal.streams()?
+    };
 
     let exec = access::Exec {
         command: given.command,
         env: given.process.environment(),
         user: given.process.user,
         workdir: given.process.workdir,
-        stdin: given.terminal.interactive,
-        tty: given.terminal.tty,
+        stdin: streams.has_input,
+        tty: streams.has_tty,
         privileged: given.privileged,
     };
 
@@ -61,7 +63,7 @@ pub(super) async fn run(client: &Client, mut given: Exec) -> Result<(), CliError
 
     let task = find_task(client, &given.task).await?;
     let process = client.exec(task, &exec).await?;
-    terminal::attach(process, given.terminal).await
+    terminal::attach(process, streams).await
 }
 
 async fn run_in_all(

@@ -1,7 +1,7 @@
 //! `skep run`: creates a job with one task, and attaches to its container.
 
 use super::find::list_tasks;
-use super::terminal::{self, TerminalFlags};
+use super::terminal::{self, Streams, TerminalFlags};
 use crate::args::one_off::OneOffFlags;
 use crate::error::CliError;
 use crate::terminal::out;
@@ -31,13 +31,16 @@ pub(crate) struct Run {
     /// Remove the job and its container when the command exits
     #[arg(long)]
     rm: bool,
+    /// Accepted for Docker Compose's scripts. The command starts no other service anyway
+    #[arg(long, hide = true)]
+    no_deps: bool,
     #[command(flatten)]
     flags: OneOffFlags,
 }
 
 pub(super) async fn run(client: &Client, given: Run) -> Result<(), CliError> {
-    given.terminal.check()?;
-    let job = create(client, &given).await?;
+    let streams = given.terminal.streams()?;
+    let job = create(client, &given, streams).await?;
 
     let opened = tokio::select! {
         opened = open(client, job) => opened,
@@ -45,7 +48,7 @@ pub(super) async fn run(client: &Client, given: Run) -> Result<(), CliError> {
     };
     let is_started = opened.is_ok();
     let result = match opened {
-        Ok(process) => terminal::attach(process, given.terminal).await,
+        Ok(process) => terminal::attach(process, streams).await,
         Err(error) => Err(error),
     };
 
@@ -55,11 +58,15 @@ pub(super) async fn run(client: &Client, given: Run) -> Result<(), CliError> {
     result
 }
 
-async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
-    let like = match &given.flags.like {
+async fn create(client: &Client, given: &Run, streams: Streams) -> Result<ServiceId, CliError> {
+    let like = match given.flags.service() {
         Some(name) => {
             let name = crate::commands::short_names::expand(client, name).await?;
-            let service = client.service(&name).await?.value.service;
+            let found = client.service(&name).await;
+            let service = found
+                .map_err(|it| with_advice(it.into(), &name))?
+                .value
+                .service;
             Some(service.spec.task_for_job(&service.image_volumes))
         }
         None => None,
@@ -67,10 +74,10 @@ async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
 
     let mut spec = given.flags.spec(like.as_ref(), runtime::clock::seed())?;
     let container = &mut Arc::make_mut(&mut spec.task).container;
-    container.stdin_open = given.terminal.interactive;
-    container.tty = given.terminal.tty;
+    container.stdin_open = streams.has_input;
+    container.tty = streams.has_tty;
 
-    // With `--like`, the job gets the same version of the image as the service's tasks.
+    // The job gets the same version of the image as the service's tasks.
     let resolve = if like.is_some() {
         ResolveImage::Never
     } else {
@@ -81,6 +88,17 @@ async fn create(client: &Client, given: &Run) -> Result<ServiceId, CliError> {
     Ok(client
         .create_service(&spec, resolve, Risks::AcceptAll)
         .await?)
+}
+
+fn with_advice(error: CliError, name: &str) -> CliError {
+    if !error.is_not_found() {
+        return error;
+    }
+
+    CliError::Failed(format!(
+        "{error}\n  If it's in your Compose file, deploy it first: skep up {name}\n  If it's an \
+         image: skep run --image {name}"
+    ))
 }
 
 /// A failure is only a warning, because the command exits with the code of its process.

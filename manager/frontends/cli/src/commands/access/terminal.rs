@@ -9,36 +9,52 @@ use nix::sys::signal::Signal;
 use std::io::{self, IsTerminal as _};
 use tokio::signal::unix::{SignalKind, signal};
 
+// As under Docker Compose, a process gets the input, and a terminal if the user has one.
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct TerminalFlags {
-    /// Pass standard input to the command
+    /// Pass standard input to the command, which is the default
+    #[arg(long, short, hide = true)]
+    interactive: bool,
+    /// Allocate a pseudo-terminal, even if the input or the output is redirected
     #[arg(long, short)]
-    pub(super) interactive: bool,
-    /// Allocate a pseudo-terminal
-    #[arg(long, short)]
-    pub(super) tty: bool,
+    tty: bool,
+    /// Do not allocate a pseudo-terminal
+    #[arg(long, short = 'T', alias = "no-TTY", conflicts_with = "tty")]
+    no_tty: bool,
+}
+
+/// How a process is connected to this program.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Streams {
+    pub(super) has_input: bool,
+    pub(super) has_tty: bool,
 }
 
 impl TerminalFlags {
-    pub(super) fn check(self) -> Result<(), CliError> {
-        if self.interactive && self.tty && !io::stdin().is_terminal() {
-            return Err(CliError::Usage(
-                "the input is not a terminal: leave out -t".to_owned(),
-            ));
+    pub(super) fn streams(self) -> Result<Streams, CliError> {
+        let is_typing = io::stdin().is_terminal();
+        if self.interactive && self.tty && !is_typing {
+            return Err(CliError::usage("the input is not a terminal: leave out -t"));
         }
-        Ok(())
+
+        // A pseudo-terminal would change the bytes of a redirected dump.
+        let has_tty = self.tty || !self.no_tty && is_typing && io::stdout().is_terminal();
+        Ok(Streams {
+            has_input: is_typing || !has_tty,
+            has_tty,
+        })
     }
 }
 
 /// Returns when the process has exited. Its exit code becomes the command's.
-pub(super) async fn attach(mut process: Process, flags: TerminalFlags) -> Result<(), CliError> {
-    let _raw_mode = (flags.interactive && flags.tty).then(RawMode::enter);
+pub(super) async fn attach(mut process: Process, streams: Streams) -> Result<(), CliError> {
+    let _raw_mode = (streams.has_input && streams.has_tty).then(RawMode::enter);
 
     let input = process.input();
-    if flags.tty {
+    if streams.has_tty {
         send_size(&input).await;
     }
-    if flags.interactive {
+    if streams.has_input {
         let input = input.clone();
         // A read cannot be cancelled, so the thread ends with the program.
         std::thread::spawn(move || input.blocking_send_all(io::stdin()));
@@ -47,7 +63,7 @@ pub(super) async fn attach(mut process: Process, flags: TerminalFlags) -> Result
     let exit_code = until_exit(&mut process, |it| out::write(it), out::to_stderr);
     tokio::select! {
         code = exit_code => CliError::of_process(code?),
-        result = forward_signals(&input, flags) => result,
+        result = forward_signals(&input, streams) => result,
     }
 }
 
@@ -73,7 +89,7 @@ async fn send_size(input: &Input) {
 }
 
 /// A second SIGINT or SIGTERM disconnects, which kills a process that has ignored the first.
-async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliError> {
+async fn forward_signals(input: &Input, streams: Streams) -> Result<(), CliError> {
     let listen = |kind| signal(kind).map_err(|_| CliError::failed("cannot handle signals"));
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
@@ -84,7 +100,7 @@ async fn forward_signals(input: &Input, flags: TerminalFlags) -> Result<(), CliE
         let signal = tokio::select! {
             _ = interrupt.recv() => Signal::SIGINT,
             _ = terminate.recv() => Signal::SIGTERM,
-            _ = resize.recv(), if flags.tty => {
+            _ = resize.recv(), if streams.has_tty => {
                 send_size(input).await;
                 continue;
             }

@@ -2,7 +2,7 @@
 //! and a page for each command. With `UPDATE_EXPECT=1`, the test generates them from the
 //! definitions of the commands.
 
-use super::{COMMAND_GROUPS, find};
+use super::COMMAND_GROUPS;
 use clap::{Arg, Command};
 use expect_test::expect_file;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ fn the_reference_is_up_to_date() {
     for (heading, names) in COMMAND_GROUPS {
         index += &format!("\n## {heading}\n\n");
         for name in names {
-            let command = find(&skep, name).expect("a command of skep");
+            let command = skep.find_subcommand(name).expect("a command of skep");
             index += &list_item(command, "commands/", "");
             add_pages(command, &mut pages);
         }

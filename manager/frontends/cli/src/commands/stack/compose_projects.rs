@@ -59,7 +59,7 @@ pub(super) async fn check_defaults(client: &Client, loaded: &Loaded) -> Result<(
     match projects.first() {
         Some(project) if !projects.iter().any(is_same) => Err(CliError::Failed(format!(
             "Docker Compose has started this directory with another name or other files. To deploy \
-             that, run `{}`. To use the defaults anyway, add the name: `skep stack deploy {name}`",
+             that, run `{}`. To use the defaults anyway, add the name: `skep up -p {name}`",
             command(project)
         ))),
         Some(_) | None => Ok(()),
@@ -67,15 +67,15 @@ pub(super) async fn check_defaults(client: &Client, loaded: &Loaded) -> Result<(
 }
 
 fn command(project: &ComposeProject) -> String {
-    let mut command = format!("cd {} && skep stack deploy", quoted(&project.directory));
+    let mut command = format!("cd {} && skep up", quoted(&project.directory));
 
-    for (flag, files) in [("-c", &project.files), ("--env-file", &project.env_files)] {
+    for (flag, files) in [("-f", &project.files), ("--env-file", &project.env_files)] {
         for file in files.iter().map(Path::new) {
             let short = file.trim_prefix(&project.directory);
             command += &format!(" {flag} {}", quoted(short.display()));
         }
     }
-    format!("{command} {}", quoted(&project.name))
+    format!("{command} -p {}", quoted(&project.name))
 }
 
 fn real_path(path: impl AsRef<Path>) -> PathBuf {

@@ -1,8 +1,8 @@
-//! `skep stack deploy` and `skep stack plan`.
+//! `skep up` and `skep plan`, which are also spelled `skep stack deploy` and `skep stack plan`.
 
 use super::builds::BuildFlags;
-use super::compose_files::{ProjectFlags, StackArgument};
-use super::{compose_projects, watch};
+use super::compose_files::{ProjectFlags, StackArgument, has_file_flags};
+use super::{compose_projects, outcome, watch};
 use crate::args::choices::choice;
 use crate::args::format::Format;
 use crate::commands::backup::with_progress;
@@ -11,18 +11,20 @@ use crate::commands::context;
 use crate::commands::login::RegistryAuthFlag;
 use crate::commands::waiting::WaitFlags;
 use crate::error::CliError;
-use crate::render::domains;
 use crate::render::stacks::{self, PlanContext};
 use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use clap::{Arg, Args};
 use client::Client;
-use client::stack::{Accepted, Checkout, DeployOptions, PreparedStack, Purpose, StackPlan};
+use client::stack::{
+    Accepted, Checkout, ComposeFiles, DeployOptions, PreparedStack, Purpose, StackPlan,
+};
 use common::Name;
 use common::container::ImageShare;
 use common::image::ResolveImage;
 use common::stack::git::GitSource;
 use compose::Loaded;
+use std::time::Instant;
 
 /// The values of `--pull`, which has them from `docker compose up`.
 const PULL_POLICIES: &[(&str, ResolveImage)] = &[
@@ -30,14 +32,17 @@ const PULL_POLICIES: &[(&str, ResolveImage)] = &[
     ("missing", ResolveImage::Missing),
 ];
 
-/// The help texts are those of `stack deploy`; `describe_plan` replaces them for `stack plan`.
+// The help texts are those of a deployment. `describe_plan` replaces them for a plan.
 #[derive(Debug, Args)]
 pub(crate) struct StackFlags {
     #[command(flatten)]
     project: ProjectFlags,
     /// Remove services that are no longer in the Compose files
-    #[arg(long)]
+    #[arg(long = "remove-orphans", visible_alias = "prune")]
     prune: bool,
+    /// Treat warnings about the Compose files as errors
+    #[arg(long)]
+    strict: bool,
     /// Get the newest version of each image from its registry. Without this option, only missing
     /// images are pulled
     #[arg(long, value_name = "POLICY", num_args = 0..=1, default_missing_value = "always")]
@@ -52,13 +57,18 @@ pub(crate) struct StackFlags {
     /// then the registry), only (other nodes only) or never (registry only)
     #[arg(long, value_name = "POLICY", value_parser = choice(ImageShare::VALUES))]
     image_share: Option<ImageShare>,
+}
+
+// What to deploy. These are the arguments of `stack deploy`, and `up` has only the services.
+#[derive(Debug, Args)]
+pub(crate) struct Target {
     /// Name of the stack, or the URL of a git repository [default: `name` in the Compose file,
     /// or the name of its directory]
     #[arg(value_name = "STACK|URL")]
-    stack: Option<StackArgument>,
+    pub(super) stack: Option<StackArgument>,
     /// Only deploy these services and their dependencies
     #[arg(value_name = "SERVICE")]
-    services: Vec<String>,
+    pub(super) services: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -68,9 +78,9 @@ pub(crate) struct Deploy {
     #[command(flatten)]
     builds: BuildFlags,
     #[command(flatten)]
-    confirm: ConfirmFlag,
+    pub(super) confirm: ConfirmFlag,
     #[command(flatten)]
-    waiting: WaitFlags,
+    pub(super) waiting: WaitFlags,
     #[command(flatten)]
     registry_auth: RegistryAuthFlag,
 }
@@ -88,7 +98,7 @@ pub(crate) struct Plan {
 
 pub(super) fn describe_plan(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "prune" => flag.help("Include the services that `stack deploy --prune` would remove"),
+        "prune" => flag.help("Plan to remove the services that are no longer in the Compose files"),
         "build" => flag.help("Plan to build all images, even if their files have not changed"),
         "pull" => flag.help("Plan to get the newest version of each image from its registry"),
         "no_build" => flag.help("Plan to build no images"),
@@ -102,12 +112,18 @@ pub(super) fn describe_plan(flag: Arg) -> Arg {
 fn check_prune(prune: bool, services: &[String]) -> Result<(), CliError> {
     if prune && !services.is_empty() {
         return Err(CliError::Usage(format!(
-            "--prune cannot be used when only some services are deployed ({}): omit --prune, or \
-             deploy all services",
+            "--remove-orphans needs all services, but you have named only {}. Leave out one or the \
+             other",
             services.join(", ")
         )));
     }
     Ok(())
+}
+
+/// What a deployment has changed.
+pub(super) struct Deployed {
+    pub(super) stack: Name,
+    pub(super) plan: StackPlan,
 }
 
 /// The loaded files of a stack, and how to deploy them.
@@ -119,11 +135,22 @@ struct Project {
 }
 
 impl StackFlags {
-    async fn load(&self, client: &Client) -> Result<Project, CliError> {
-        let mut project = match &self.stack {
-            Some(StackArgument::Git(source)) => self.load_from_git(client, source).await?,
-            Some(StackArgument::Name(name)) => self.load_files(client, Some(name))?,
-            None => self.load_files(client, None)?,
+    async fn load(&self, client: &Client, target: &Target) -> Result<Project, CliError> {
+        let client = &self.project.select(client);
+        let mut files = ComposeFiles {
+            services: target.services.clone(),
+            is_strict: self.strict,
+            ..client.project().clone()
+        };
+
+        let mut project = match &target.stack {
+            Some(StackArgument::Git(source)) => Project::from_git(client, &files, source).await?,
+            Some(StackArgument::Name(name)) => {
+                check_is_no_service(client, &files, name)?;
+                files.stack = Some(name.clone());
+                self.load_files(client, &files)?
+            }
+            None => self.load_files(client, &files)?,
         };
         if let Some(resolve_image) = self.pull.or(self.resolve_image) {
             project.options.resolve_image = resolve_image;
@@ -133,33 +160,55 @@ impl StackFlags {
         if let Some(context) = &project.loaded.project.context {
             context::require(context, client.address())?;
         }
-        if self.stack.is_none() {
+        if target.stack.is_none() && files.stack.is_none() {
             compose_projects::check_defaults(client, &project.loaded).await?;
         }
         Ok(project)
     }
 
-    fn load_files(&self, client: &Client, stack: Option<&Name>) -> Result<Project, CliError> {
-        check_prune(self.prune, &self.services)?;
-        let files = self.project.files(stack, &self.services);
+    fn load_files(&self, client: &Client, files: &ComposeFiles) -> Result<Project, CliError> {
+        check_prune(self.prune, &files.services)?;
 
         Ok(Project {
-            loaded: client.load_compose_files(&files)?,
+            loaded: client.load_compose_files(files)?,
             options: DeployOptions {
                 prune: self.prune,
-                is_partial: !self.services.is_empty(),
+                is_partial: !files.services.is_empty(),
                 ..DeployOptions::default()
             },
             _checkout: None,
         })
     }
+}
 
-    async fn load_from_git(
-        &self,
+/// Under Compose, `up db` means a service. Here, it would deploy a second copy of the whole file,
+/// with empty volumes. Swarm's own command always has `-c`.
+fn check_is_no_service(client: &Client, files: &ComposeFiles, name: &Name) -> Result<(), CliError> {
+    if has_file_flags(files) {
+        return Ok(());
+    }
+
+    let as_service = ComposeFiles {
+        services: vec![name.to_string()],
+        ..files.clone()
+    };
+    match client.silent().load_compose_files(&as_service) {
+        Ok(loaded) if loaded.project.name != name.as_str() => Err(CliError::Usage(format!(
+            "{name} is a service in this Compose file, but this argument names the stack\n  To \
+             deploy the service: skep up {name}\n  To give the stack that name: skep up -p {name}"
+        ))),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+impl Project {
+    async fn from_git(
         client: &Client,
+        files: &ComposeFiles,
         source: &GitSource,
     ) -> Result<Project, CliError> {
-        if self.project != ProjectFlags::default() || !self.services.is_empty() {
+        let has_flags = has_file_flags(files) || files.is_strict || files.stack.is_some();
+        if has_flags || !files.services.is_empty() {
             return Err(CliError::usage(
                 "a commit is deployed as it is: choose files and profiles in its `.env`, with \
                  COMPOSE_FILE and COMPOSE_PROFILES",
@@ -174,17 +223,15 @@ impl StackFlags {
             _checkout: Some(checkout),
         })
     }
-}
 
-impl Project {
     async fn prepare(&self, client: &Client, purpose: Purpose) -> Result<PreparedStack, CliError> {
         let options = self.options.clone();
         Ok(client.prepare_stack(&self.loaded, options, purpose).await?)
     }
 }
 
-pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
-    let project = given.flags.load(client).await?;
+pub(super) async fn plan(client: &Client, given: &Plan, target: &Target) -> Result<(), CliError> {
+    let project = given.flags.load(client, target).await?;
     let stack = project.prepare(client, Purpose::Plan).await?;
 
     let builds = given.builds.due(client, &project.loaded).await?;
@@ -199,16 +246,20 @@ pub(super) async fn plan(client: &Client, given: Plan) -> Result<(), CliError> {
     print_plan(&plan, given.format)
 }
 
-pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliError> {
+pub(super) async fn deploy(
+    client: &Client,
+    given: &Deploy,
+    target: &Target,
+) -> Result<Deployed, CliError> {
     let Deploy {
         flags,
         builds,
         confirm,
         waiting,
         registry_auth,
-    } = &given;
+    } = given;
 
-    let project = flags.load(client).await?;
+    let project = flags.load(client, target).await?;
     if project.options.git.is_some() {
         confirm_existing_stack(client, &project, *confirm).await?;
     }
@@ -222,7 +273,11 @@ pub(super) async fn deploy(client: &Client, given: Deploy) -> Result<(), CliErro
     let send = async |risks| stack.deploy(risks).await;
     let accepted = confirm.send(send).await?;
 
-    follow(client, stack.name(), &accepted, waiting).await
+    follow(client, stack.name(), &accepted, waiting).await?;
+    Ok(Deployed {
+        stack: stack.name().clone(),
+        plan: accepted.plan,
+    })
 }
 
 pub(super) async fn roll_back(
@@ -266,6 +321,8 @@ async fn follow(
     accepted: &Accepted,
     waiting: &WaitFlags,
 ) -> Result<(), CliError> {
+    let started = Instant::now();
+
     out::warnings(&accepted.plan.warnings);
     if waiting.verbosity() == Verbosity::Progress {
         print_plan(&accepted.plan, Format::Table)?;
@@ -276,37 +333,17 @@ async fn follow(
     }
     watch::follow(client, stack, &accepted.deployment, waiting).await?;
 
-    // The stack runs, even if the managers cannot answer this now.
-    let conflicts = client.port_conflicts(stack).await;
-    out::warnings(conflicts.unwrap_or_default());
-
-    if waiting.verbosity() == Verbosity::Progress {
-        print_domains(client, &accepted.plan).await?;
-
-        if accepted.deployment.is_takeover() {
-            out::note(
-                "the containers of Docker Compose are stopped, also after a reboot. They stay for \
-                 the way back, but `docker compose up` would now run the application twice",
-            );
-        }
-    }
-    Ok(())
-}
-
-/// A stack converges without its certificates, so its sites may not work yet.
-async fn print_domains(client: &Client, plan: &StackPlan) -> Result<(), CliError> {
-    let Ok(listed) = client.domains().await else {
-        return Ok(());
+    let is_deployed = |name: &Name| {
+        let mut planned = accepted.plan.services.iter();
+        planned.any(|it| it.name == *name && it.action.is_deployed())
     };
+    outcome::report(client, stack, is_deployed, started, waiting.verbosity()).await?;
 
-    for domain in listed.domains {
-        if plan
-            .services
-            .iter()
-            .any(|it| Some(&it.name) == domain.service.as_ref())
-        {
-            out::line(&domains::summary(&domain))?;
-        }
+    if accepted.deployment.is_takeover() && waiting.verbosity() == Verbosity::Progress {
+        out::note(
+            "the containers of Docker Compose are stopped, also after a reboot. They stay for the \
+             way back, but `docker compose up` would now run the application twice",
+        );
     }
     Ok(())
 }
@@ -331,6 +368,6 @@ mod tests {
         let error = check_prune(true, &web)
             .expect_err("only one service")
             .to_string();
-        assert!(error.contains("omit --prune"), "{error}");
+        assert!(error.contains("named only web"), "{error}");
     }
 }

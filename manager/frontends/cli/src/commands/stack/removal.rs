@@ -1,7 +1,10 @@
-//! `skep stack rm`: removes stacks, and waits until all their tasks have stopped.
+//! `skep down` and `skep stack rm`: remove stacks, and wait until all their tasks have stopped.
 
+use super::compose_files::load;
+use crate::commands::volume;
 use crate::commands::waiting::WaitFlags;
 use crate::error::CliError;
+use crate::render::volumes;
 use crate::terminal::out;
 use crate::terminal::progress::Verbosity;
 use client::{Client, POLL_INTERVAL};
@@ -12,14 +15,106 @@ use common::service::hostname::INHERITED_HOSTNAME_LABEL;
 use common::status::TaskView;
 use common::status::volume::SnapshotView;
 use common::status::volume::VolumeView;
+use common::volume::anonymous;
 use common::volume::snapshot::SnapshotKind;
 use common::{Name, ServiceId};
+use compose::model::{Owner, Project};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Most tasks stop sooner, so that no progress is printed.
 const PROGRESS_DELAY: Duration = Duration::from_secs(2);
+
+/// As under Compose, it is no error if the stack is down already.
+pub(super) async fn remove_if_deployed(
+    client: &Client,
+    stack: &Name,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    if client.stacks().await?.iter().all(|it| it.name != *stack) {
+        out::note(&format!("{stack} is not deployed"));
+        return Ok(());
+    }
+    remove(client, std::slice::from_ref(stack), waiting).await
+}
+
+pub(super) async fn remove_services(
+    client: &Client,
+    stack: &Name,
+    names: &[Name],
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let mut services = client.stack_services(stack).await?;
+    services.retain(|it| names.contains(&it.service.spec.name));
+    let ids: BTreeSet<ServiceId> = services.iter().map(|it| it.service.id).collect();
+
+    let command = Command::RemoveServices {
+        services: ids.iter().map(ToString::to_string).collect(),
+    };
+    client.execute(&command, Risks::Refuse).await?;
+    out::lines(names.iter().map(|it| format!("Removing service {it}")))?;
+
+    if waiting.detach {
+        return Ok(());
+    }
+    wait(&client.silent(), &ids, waiting).await
+}
+
+/// Removes the stack of the project, and then deletes its volumes. If the command is interrupted,
+/// the data stays, and the user can repeat it.
+pub(super) async fn remove_with_volumes(
+    client: &Client,
+    is_confirmed: bool,
+    waiting: &WaitFlags,
+) -> Result<(), CliError> {
+    let project = load(client, &[])?.project;
+    let stack: Name = project.name.parse().expect("the loader has checked it");
+
+    let mut services = client.services().await?.value;
+    services.retain(|it| it.service.spec.stack.as_ref() == Some(&stack));
+    let deployed = Vec::from_iter(services.iter().map(|it| it.service.spec.name.to_string()));
+
+    let mut doomed = Vec::new();
+    for volume in client.volumes(&[]).await? {
+        if !is_of_project(&volume, &project, &deployed) {
+            continue;
+        }
+        match volume.services.iter().find(|it| !deployed.contains(it)) {
+            Some(other) => out::note(&format!("{} stays, because {other} uses it", volume.name)),
+            None => doomed.push(volume),
+        }
+    }
+
+    if !doomed.is_empty() {
+        out::to_stderr(volumes::deletion(&doomed).as_bytes());
+        out::confirm(is_confirmed)?;
+    }
+    remove_if_deployed(client, &stack, waiting).await?;
+
+    let names = Vec::from_iter(doomed.into_iter().map(|it| it.name));
+    volume::delete_confirmed(client, &names).await?;
+    out::lines(names.iter().map(|it| format!("Removing volume {it}")))
+}
+
+/// Whether the file declares the volume, or it is an anonymous one of the project's services. As
+/// under Compose, external volumes and bind mounts are not the project's.
+fn is_of_project(volume: &VolumeView, project: &Project, deployed: &[String]) -> bool {
+    let mut owners = project.volumes.values().map(|it| &it.owner);
+    if let Some(owner) = owners.find(|it| it.name() == volume.name) {
+        return matches!(owner, Owner::Stack { .. });
+    }
+
+    // A takeover keeps the names that Docker has chosen.
+    if anonymous::is_anonymous(&volume.name) {
+        return volume.services.iter().any(|it| deployed.contains(it));
+    }
+
+    project.services.keys().any(|key| {
+        let prefix = anonymous::name_prefix(&format!("{}_{key}", project.name));
+        volume.name.starts_with(&prefix)
+    })
+}
 
 pub(super) async fn remove(
     client: &Client,

@@ -3,6 +3,7 @@
 //! The cluster carries out a deployment. So ending the wait changes nothing, and any client can
 //! begin another one.
 
+use super::outcome;
 use crate::commands::service_logs::{self, LogFlags};
 use crate::commands::waiting::{self, WaitFlags, WaitTarget};
 use crate::commands::why;
@@ -13,29 +14,28 @@ use client::stack::Deployment;
 use client::{Client, Watch, Watched};
 use common::Name;
 use common::command::{Command, Risks};
-use std::time::Duration;
-
-const EXPLANATION_LIMIT: Duration = Duration::from_secs(10);
+use std::time::Instant;
 
 pub(super) async fn watch(
     client: &Client,
     stack: &Name,
     flags: &WaitFlags,
 ) -> Result<(), CliError> {
+    let started = Instant::now();
     let deployment = client.deployment(stack).await?;
-    if deployment.is_takeover() {
-        return follow(client, stack, &deployment, flags).await;
-    }
-    let services = client.stack_services(stack).await?;
 
     // A stopped stack needs no task, so it would count as converged. Its first step still runs.
-    if client::stack::is_stopped(&services) && !deployment.has_work_while_stopped() {
+    if !deployment.is_takeover()
+        && client::stack::is_stopped(&client.stack_services(stack).await?)
+        && !deployment.has_work_while_stopped()
+    {
         return Err(CliError::Failed(format!(
             "stack {stack} is stopped: `skep stack start {stack}` starts it"
         )));
     }
 
-    follow(client, stack, &deployment, flags).await
+    follow(client, stack, &deployment, flags).await?;
+    outcome::report(client, stack, |_| true, started, flags.verbosity()).await
 }
 
 pub(super) async fn skip_restore_point(client: &Client, stack: &Name) -> Result<(), CliError> {
@@ -163,10 +163,6 @@ impl Follower<'_> {
             if let Some(failure) = self.failure.take() {
                 return Err(failure);
             }
-
-            if is_verbose {
-                out::line(&format!("verify: Stack {} converged", self.stack))?;
-            }
         }
         Ok(())
     }
@@ -176,6 +172,7 @@ impl Follower<'_> {
         let screen = self.screen.insert(Screen::open(self.verbosity));
         let target = WaitTarget {
             what: format!("Stack {}", self.stack),
+            stack: Some(self.stack.clone()),
             command: format!("skep stack watch {}", self.stack),
             watched,
         };
@@ -185,11 +182,11 @@ impl Follower<'_> {
         result
     }
 
-    /// The error of the deployment counts, also if the managers cannot explain it.
     async fn explain(&self) {
-        if self.verbosity == Verbosity::Progress {
-            let explaining = Box::pin(why::explain_stack(self.client, self.stack));
-            drop(tokio::time::timeout(EXPLANATION_LIMIT, explaining).await);
+        if self.verbosity == Verbosity::Progress
+            && let Some(watch) = &self.watch
+        {
+            why::explain(self.client, watch.services()).await;
         }
     }
 

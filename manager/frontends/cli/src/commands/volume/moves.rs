@@ -229,6 +229,7 @@ async fn wait_for_services(
     };
     let target = WaitTarget {
         what: format!("Service {}", services.join(", ")),
+        stack: None,
         command: format!("skep why {first}"),
         watched: Watched::replicas_of(&services),
     };
