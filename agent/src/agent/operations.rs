@@ -537,8 +537,8 @@ impl Executor {
     /// Fails unless each mount leads to what the user has meant.
     async fn check_mounts(&self, job: &Job) -> OperationResult {
         self.check_disks(job)?;
-        if let Some(check) = &job.read_only_check {
-            check.run().await?;
+        if let (Some(check), Some(extras)) = (&job.read_only_check, &self.extras) {
+            check.run(&extras.docker).await?;
         }
         self.foreign_data.check_mounts(&job.mount_sources).await
     }

@@ -3,10 +3,11 @@
 //! `plan` sees only the path. A symlink on the node, or a socket in an unusual place, would make
 //! the mount writable without a warning.
 
+use crate::engine::docker::Docker;
 use crate::engine::mount_namespace::on_own_thread;
 use agent_core::container::OperationFailure;
 use common::container::sockets::control_sockets;
-use common::container::{Access, ContainerSpec, Mount};
+use common::container::{Access, ContainerSpec, Mount, MountSource};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -14,6 +15,8 @@ use std::{fs, io};
 #[derive(Debug, Clone)]
 pub(crate) struct ReadOnlyCheck {
     sources: Vec<PathBuf>,
+    /// A volume that exists already may bind any path.
+    volumes: Vec<String>,
     sockets: Vec<PathBuf>,
 }
 
@@ -24,19 +27,45 @@ impl ReadOnlyCheck {
             |it: &&Mount| it.access == Access::ReadOnly && it.exposed_socket().is_none();
         let paths = container.mounts.iter().filter(looks_harmless);
         let mut sources: Vec<PathBuf> = paths
+            .clone()
             .filter_map(|it| Some(it.host_path()?.into()))
             .collect();
         // `/` is among them only if it is mounted without the file systems below it.
         sources.retain(|it| it.parent().is_some());
 
+        let mut volumes = Vec::new();
+        for mount in paths.filter(|it| it.host_path().is_none()) {
+            if let MountSource::Volume(volume) = &mount.source {
+                volumes.extend(volume.name.clone());
+            }
+        }
+        if sources.is_empty() && volumes.is_empty() {
+            return None;
+        }
+
         let usual = control_sockets().map(PathBuf::from);
         let sockets = usual.chain(own_sockets.iter().cloned()).collect();
-        (!sources.is_empty()).then_some(ReadOnlyCheck { sources, sockets })
+        Some(ReadOnlyCheck {
+            sources,
+            volumes,
+            sockets,
+        })
     }
 
     /// Fails if a mount leads to a socket, or if that can't be ruled out.
-    pub(crate) async fn run(&self) -> Result<(), OperationFailure> {
-        for source in &self.sources {
+    pub(crate) async fn run(&self, docker: &Docker) -> Result<(), OperationFailure> {
+        let mut sources = self.sources.clone();
+        for volume in &self.volumes {
+            let device = Box::pin(docker.device_of(volume)).await;
+            sources.extend(device.map_err(|error| OperationFailure::EngineUnreachable {
+                detail: error.to_string(),
+            })?);
+        }
+        self.check(&sources).await
+    }
+
+    async fn check(&self, sources: &[PathBuf]) -> Result<(), OperationFailure> {
+        for source in sources {
             let path = source.clone();
             let sockets = self.sockets.clone();
             let found = on_own_thread(move || find_socket(&path, &sockets));
@@ -90,10 +119,12 @@ mod tests {
             ("loop", false),
         ] {
             let check = ReadOnlyCheck {
-                sources: vec![path(source)],
+                sources: Vec::new(),
+                volumes: Vec::new(),
                 sockets: vec![path("socket")],
             };
-            assert_eq!(check.run().await.is_ok(), is_allowed, "{source}");
+            let checked = check.check(&[path(source)]).await;
+            assert_eq!(checked.is_ok(), is_allowed, "{source}");
         }
     }
 }

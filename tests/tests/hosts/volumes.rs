@@ -1,7 +1,7 @@
 //! Named volumes: a database always runs on the node that has its data.
 
 use tests::cluster::{
-    WAIT_LIMIT, boot, containers, form_with, ready, rows, running, status, tasks, text,
+    WAIT_LIMIT, boot, containers, form, form_with, ready, rows, running, status, tasks, text,
     wait_running,
 };
 use tests::hosts::{Daemon, Host, Lab};
@@ -218,4 +218,32 @@ fn volumes_can_be_listed_and_removed() {
         volumes(lab.host(at))
     );
     assert!(rows(manager, &["volume", "ls"]).is_empty());
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn an_existing_volume_with_options_is_mounted_unless_it_hides_a_socket() {
+    let lab = boot("volume-options", 1);
+    form(&lab, 1);
+    let host = lab.host(1);
+
+    let up_with = |options: &str, mount: &str| {
+        let (volume, _) = mount.split_once(':').expect("it has a target");
+        host.shell(&format!("docker volume create {options} {volume}"))
+            .ok();
+
+        let compose = format!(
+            "{{services: {{web: {{image: 'box:1', command: http 80, volumes: ['{mount}']}}}},
+              volumes: {{{volume}: {{external: true}}}}}}"
+        );
+        host.write_file("/root/compose.yml", compose.as_bytes());
+        host.shell(&format!("skep up -p {volume} --yes --wait-timeout 1m"))
+    };
+
+    // Like an NFS share, it has no files until a container starts.
+    up_with("-o type=tmpfs -o device=tmpfs", "media:/media").ok();
+    host.shell("skep -p media restart").ok();
+
+    let refusal = up_with("-o type=none -o o=rbind -o device=run", "sockets:/host:ro").refused();
+    assert!(refusal.contains("can't be read-only"), "{refusal}");
 }

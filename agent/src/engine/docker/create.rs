@@ -161,6 +161,11 @@ async fn check_volumes<'a>(
             continue;
         }
 
+        let is_on_demand = docker.is_mounted_on_demand(name.as_str()).await;
+        if is_on_demand.map_err(|error| engine_unreachable(&error))? {
+            continue;
+        }
+
         let folder = docker.volume_path(name.as_str()).await;
         let folder = folder.map_err(|error| engine_unreachable(&error))?;
         let found = folder.map(|it| run_blocking(|| prefer_host_namespace(|| look_into(&it))));

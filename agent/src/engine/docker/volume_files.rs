@@ -50,6 +50,22 @@ impl Docker {
         volume.map(plain_folder).transpose()
     }
 
+    /// Whether the volume exists, and the engine mounts something in its place when a container
+    /// starts, such as an NFS share. Then it has no folder that skep could look into.
+    pub(super) async fn is_mounted_on_demand(&self, name: &str) -> EngineResult<bool> {
+        let volume = self.inspect_volume(name).await?;
+        Ok(volume.is_some_and(|it| !is_plain(&it) && folder_bound_by(&it).is_none()))
+    }
+
+    /// Returns the `device` of an existing volume as a path. That of an NFS share doesn't exist.
+    pub(crate) async fn device_of(&self, name: &str) -> EngineResult<Option<PathBuf>> {
+        let volume = self.inspect_volume(name).await?;
+        let device = volume.and_then(|mut it| it.options.remove("device"));
+
+        // The engine resolves a relative path in its working directory, which is the root.
+        Ok(device.map(|it| Path::new("/").join(it)))
+    }
+
     /// Returns the folder that a named volume binds, if it exists and does so.
     pub(crate) async fn bound_folder_of(&self, name: &str) -> EngineResult<Option<PathBuf>> {
         let volume = self.inspect_volume(name).await?;
