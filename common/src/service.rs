@@ -84,6 +84,10 @@ pub struct ServiceSpec {
     /// deployment needs it to tell a tag that a user has moved from one that was left behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_tag: Option<LocalTag>,
+    /// The service got its image from a registry. So a worker's image of that repository can't
+    /// replace it, even while the registry doesn't answer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_from_registry: bool,
 }
 
 string_enum! {
@@ -118,6 +122,7 @@ impl ServiceSpec {
             schedule: None,
             on_unhealthy: OnUnhealthy::default(),
             local_tag: None,
+            is_from_registry: false,
         }
     }
 

@@ -203,6 +203,7 @@ fn service_spec(mode: Mode, task: TaskSpec) -> ServiceSpec {
             .."example.com:8080/api".parse().expect("a route")
         }],
         no_rebalance: true,
+        is_from_registry: true,
         local_tag: Some(common::image::LocalTag {
             node: NodeId(1),
             version: Some("sha256:01".to_owned()),

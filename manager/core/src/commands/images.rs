@@ -42,12 +42,45 @@ pub(super) fn resolve_specs(
     let view = context.view;
     let mut warnings = BTreeSet::new();
     for (spec, chosen) in specs.iter_mut().zip(versions) {
+        check_version_is_known(context, spec, &chosen.image)?;
+
         Arc::make_mut(&mut spec.task).container.image = chosen.image;
         spec.local_tag =
             image_versions::local_tag(view.state, view.reported, spec, origins.deploying_node);
+        spec.is_from_registry = image_versions::is_from_registry(
+            view.state,
+            view.reported,
+            spec,
+            origins.deploying_node,
+            &context.facts.registries,
+        );
         warnings.extend(chosen.warning);
     }
     Ok(warnings.into_iter().collect())
+}
+
+/// Refuses to move a service from a registry's image to a tag that the registry hasn't resolved.
+/// Any worker could then supply its content.
+fn check_version_is_known(
+    context: Context<'_>,
+    spec: &ServiceSpec,
+    image: &ImageRef,
+) -> Decided<()> {
+    let service = context.view.state.service_named(spec.name.as_str());
+    let answer = context.facts.registries.get(image);
+
+    if image.digest().is_none()
+        && service.is_some_and(|it| image_versions::stays_with_registry(it, image))
+        && let Some(reason) = answer.and_then(RegistryAnswer::failure)
+    {
+        let text = format!(
+            "cannot update {} to {image} without its registry\n  {reason}\n  To use a node's \
+             image instead, add its ID from `skep image inspect`, as in {image}@sha256:…",
+            spec.name
+        );
+        return Err(RequestError::Conflict(text).into());
+    }
+    Ok(())
 }
 
 /// Refuses an image that no node has, and that its registry has just denied to [`resolve_specs`].

@@ -58,6 +58,8 @@ struct Claim {
     /// The worker's image under one of those. If the registry confirms it, a new service can start
     /// on it instead of on the newest version, so that `down` and `up` don't upgrade a database.
     pulled: Option<ImageRef>,
+    /// What to assume if the registry doesn't say whether it has the tag.
+    is_from_registry: bool,
     without_workers: ImageVersion,
 }
 
@@ -94,7 +96,16 @@ impl RegistryAnswer {
         }
     }
 
-    fn failure(&self) -> Option<&str> {
+    /// Returns `None` if the answer doesn't say.
+    fn has_image(&self) -> Option<bool> {
+        match self {
+            RegistryAnswer::Found { .. } => Some(true),
+            RegistryAnswer::NotFound => Some(false),
+            RegistryAnswer::Denied { .. } | RegistryAnswer::Failed { .. } => None,
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<&str> {
         match self {
             RegistryAnswer::Denied { reason } | RegistryAnswer::Failed { reason } => Some(reason),
             RegistryAnswer::Found { .. } | RegistryAnswer::NotFound => None,
@@ -129,8 +140,13 @@ impl ImageVersion {
                 .is_some()
         };
 
+        let is_registry_s = |claim: &Claim| {
+            let answer = answers.get(&self.given).and_then(RegistryAnswer::has_image);
+            answer.unwrap_or(claim.is_from_registry)
+        };
+
         let claim = self.claim.take();
-        let Some(claim) = claim.filter(|_| is_found(&self.given)) else {
+        let Some(claim) = claim.filter(|it| is_registry_s(it)) else {
             return self.choose_by_origin(answers);
         };
         if let Some(pulled) = claim.pulled.as_ref().filter(|it| is_found(it)) {
@@ -277,6 +293,51 @@ pub fn local_tag(
     })
 }
 
+/// Returns the [`ServiceSpec::is_from_registry`] for a spec whose image has its version.
+pub fn is_from_registry(
+    state: &State,
+    reported: &ReportedState,
+    spec: &ServiceSpec,
+    deploying_node: Option<NodeId>,
+    answers: &RegistryAnswers,
+) -> bool {
+    let service = state.service_named(spec.name.as_str()).map(|it| &**it);
+    let image = &spec.task.container.image;
+    if let Some(current) = service
+        && current.spec.task.container.image == *image
+    {
+        return current.spec.is_from_registry;
+    }
+
+    let Some(tag) = image.without_digest() else {
+        return false;
+    };
+    if let Some(has_tag) = answers.get(&tag).and_then(RegistryAnswer::has_image) {
+        return has_tag;
+    }
+
+    let request = Request {
+        state,
+        reported,
+        container: &ContainerSpec::of_image(tag),
+        service,
+        resolve: ResolveImage::Never,
+        deploying_node,
+    };
+    request.is_from_registry()
+}
+
+/// Whether the service's image is from a registry, and this one has the same repository.
+pub fn stays_with_registry(service: &Service, image: &ImageRef) -> bool {
+    let repository = |image: &ImageRef| {
+        let tag = image.without_digest()?;
+        tag.repository_and_tag().map(|(it, _)| it.to_owned())
+    };
+    let current = repository(&service.spec.task.container.image);
+
+    service.spec.is_from_registry && current.is_some() && current == repository(image)
+}
+
 /// A tag whose version is wanted.
 #[derive(Clone, Copy)]
 struct Request<'a> {
@@ -304,7 +365,8 @@ impl<'a> Request<'a> {
         );
         let is_chosen_now = match self.resolve {
             ResolveImage::Never => false,
-            ResolveImage::Always | ResolveImage::Missing | ResolveImage::Changed => {
+            ResolveImage::Always => container.image.repository_and_tag().is_some(),
+            ResolveImage::Missing | ResolveImage::Changed => {
                 container.image.repository_and_tag().is_some() && pinned != Some(&version.on_nodes)
             }
         };
@@ -322,6 +384,7 @@ impl<'a> Request<'a> {
                 worker: worker.name.clone(),
                 pulled: pulled.and_then(|it| container.image.with_digest(it)),
                 digests,
+                is_from_registry: self.is_from_registry(),
                 without_workers: self.find_among(Nodes::Trusted),
             }));
         }
@@ -419,6 +482,23 @@ impl<'a> Request<'a> {
     fn current_image(&self) -> Option<&'a ImageRef> {
         let current = &self.service?.spec.task.container.image;
         (current.without_digest()?.full() == self.container.image.full()).then_some(current)
+    }
+
+    /// Whether the service got its image from this repository of a registry, or a trusted node may
+    /// have pulled the tag. Workers have no say: one could delete the image that it has pulled.
+    fn is_from_registry(&self) -> bool {
+        let was_in_registry = self
+            .service
+            .is_some_and(|it| stays_with_registry(it, &self.container.image));
+
+        // The containerd store doesn't say whether an image was pulled or built.
+        let may_be_pulled = |image: &NodeImage| {
+            let is_unknown = image.unconfirmed_digest.is_some() && image.built_from.is_empty();
+            is_unknown || image.can_be_pulled_as(&self.container.image)
+        };
+
+        let mut sources = self.sources();
+        was_in_registry || sources.any(|(node, it)| self.is_trusted(node, it) && may_be_pulled(it))
     }
 
     /// Returns a worker and its image, if no trusted node has the `chosen` one.

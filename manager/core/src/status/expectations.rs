@@ -187,6 +187,7 @@ fn of_service(service: &Service) -> Vec<Expectation<'_>> {
         stack: _,
         endpoint: _,
         local_tag: _,
+        is_from_registry: _,
     } = &service.spec;
 
     let mut all = vec![Expectation::Replicas(service)];

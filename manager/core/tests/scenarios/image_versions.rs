@@ -8,7 +8,7 @@ use common::service::ServiceSpec;
 use common::{IdGen, NodeId, WallTime};
 use manager_core::planner::reported_state::ReportedState;
 use manager_core::requests::image_versions::{
-    ImageVersion, RegistryAnswer, find, local_tag, registry_client,
+    ImageVersion, RegistryAnswer, find, is_from_registry, local_tag, registry_client,
 };
 use manager_core::requests::{create_service, update_service};
 use manager_core::state::State;
@@ -423,6 +423,43 @@ fn a_worker_s_tag_does_not_decide_what_a_registry_s_image_means() {
     commit(&mut state, created.expect("it is valid").changes);
     let running = deploy_beside_worker(&state, &spec, built, true);
     assert_eq!(running, ("d0".into(), true));
+}
+
+#[test]
+fn a_registry_that_does_not_answer_gives_no_service_to_a_worker() {
+    let spec = web("me/app:1");
+    let forged = image("me/app:1", "sha256:66", 9);
+
+    let mut deployed = web("me/app:1@sha256:d0");
+    let found = RegistryAnswer::Found {
+        digest: "sha256:d0".to_owned(),
+    };
+    let answers = [(spec.task.container.image.clone(), found)].into();
+
+    let mut running = nodes();
+    let no_images = ReportedState::default();
+    deployed.is_from_registry =
+        is_from_registry(&running, &no_images, &deployed, Some(B), &answers);
+    let created = create_service(&running, deployed, &mut IdGen::from_seed(1));
+    commit(&mut running, created.expect("it is valid").changes);
+
+    // No node needs to have the image of a running service: the worker may have deleted it.
+    for (state, on_manager) in [(running, Vec::new()), (nodes(), vec![pulled(0)])] {
+        let reported = reports(vec![forged.clone()], on_manager);
+
+        for resolve in [ResolveImage::Missing, ResolveImage::Always] {
+            let version = find(&state, &reported, &spec, resolve, Some(B));
+            let failed = RegistryAnswer::Failed {
+                reason: "no route".to_owned(),
+            };
+            let lookups = version.lookups().into_iter();
+            let answers = lookups.map(|it| (it.clone(), failed.clone())).collect();
+
+            let (image, warning) = version.choose(&answers);
+            assert_eq!(image.digest(), Some("sha256:d0"), "{resolve:?}");
+            assert!(warning.is_some());
+        }
+    }
 }
 
 #[test]

@@ -214,6 +214,7 @@ impl Difference {
             || self.path.ends_with("].ipv6") && is_added_or_removed
             || self.path.starts_with("task.host_ports[")
             || self.path.starts_with("local_tag")
+            || self.path == "is_from_registry"
             || matches!(
                 self.path.strip_prefix("labels."),
                 Some(STACK_DIRECTORY_LABEL | INHERITED_HOSTNAME_LABEL)
