@@ -3,6 +3,7 @@
 //!
 //! `deploy/dev/bench crowd` runs it. It needs nginx, caddy and Debian's python3.
 //!
+//! - `SKEP_BENCH_SUBJECTS`: the proxies (default: `skep,nginx,Caddy`). One can be named repeatedly.
 //! - `SKEP_BENCH_SECONDS`: for how long visitors arrive (default: 30).
 //! - `SKEP_BENCH_VISITORS`: how many arrive in each second (default: 50).
 
@@ -20,11 +21,12 @@ fn main() {
     site.client.write_file("/root/crowd.py", SCRIPT);
     site.add_public_addresses();
 
+    let subjects = std::env::var("SKEP_BENCH_SUBJECTS").unwrap_or("skep,nginx,Caddy".to_owned());
     for (mebibytes, websockets) in [(512, 500), (4_096, 5_000)] {
         site.set_memory(mebibytes);
 
         let mut results = Results::new(&format!("{mebibytes} MB, {websockets} WebSockets"));
-        for name in ["skep", "nginx", "Caddy"] {
+        for name in subjects.split(',') {
             site.with_proxy(name, |it| measure(&site, it, websockets, &mut results));
         }
         eprintln!("\n{}", results.table());
