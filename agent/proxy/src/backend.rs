@@ -32,8 +32,6 @@ use tokio::time::{Instant, timeout};
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// A router or a small NAS needs seconds for several handshakes at once.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// A few pages finish at once under load. Closing their connections would use up the local ports.
-const IDLE_CONNECTIONS_MAX: usize = 256;
 /// Servers close idle connections after as little as two seconds. A request that crosses this
 /// would fail, and not every request can be repeated.
 const REUSE_WITHIN: Duration = Duration::from_secs(1);
@@ -64,6 +62,10 @@ pub(crate) struct Backend {
     pool: Mutex<Pool>,
 }
 
+/// The idle connections to a backend.
+///
+/// There are never more than there were requests at once in the last two seconds. A lower limit
+/// would close connections between two bursts, and each closed one blocks a local port for a minute.
 #[derive(Debug, Default)]
 struct Pool {
     /// The one that has been idle for the shortest time is the last.
@@ -185,7 +187,7 @@ impl Backend {
 
     fn put_idle(self: &Arc<Backend>, scope: &Scope, sender: Sender) {
         let mut pool = self.pool();
-        if self.state() != TargetState::Serving || pool.idle.len() >= IDLE_CONNECTIONS_MAX {
+        if self.state() != TargetState::Serving {
             return;
         }
 
