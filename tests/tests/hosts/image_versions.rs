@@ -87,8 +87,9 @@ fn all_replicas_run_the_version_of_the_last_deployment() {
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
 fn only_the_tags_of_users_make_a_version_the_newest() {
+    // A worker's tag wouldn't count while the registry is unreachable.
     let lab = boot("tag-times", 2);
-    form(&lab, 1);
+    form(&lab, 2);
     let first = lab.host(1);
     let second = lab.host(2);
     let tag = |host: &Host| host.docker(&["tag", "app:dev", "app:mine"]).ok();
