@@ -62,7 +62,7 @@ pub fn service(view: ClusterView<'_>, service: &Service, goal: Goal) -> ServiceS
     let slots = Slots::of(view, service);
     let runs = |it: &&std::sync::Arc<Task>| {
         it.desired == DesiredState::Running
-            && it.status.state == TaskState::Running
+            && observed(view, it).0.state == TaskState::Running
             && view.is_on_up_node(it)
     };
 
