@@ -65,7 +65,7 @@ pub(crate) struct Backend {
 /// The idle connections to a backend.
 ///
 /// There are never more than there were requests at once in the last two seconds. A lower limit
-/// would close connections between two bursts, and each closed one blocks a local port for a minute.
+/// would close connections between bursts, and each closed one blocks a local port for a minute.
 #[derive(Debug, Default)]
 struct Pool {
     /// The one that has been idle for the shortest time is the last.

@@ -62,7 +62,7 @@ impl Limits {
 
         Limits {
             connections: (memory_bytes / (256 << 10)) as usize,
-            heap_bytes: (memory_bytes / 8) as usize,
+            heap_bytes: (memory_bytes / 5) as usize,
             process_bytes: memory_bytes / 2,
             // By default, TCP on Linux sends no more than 4 MiB ahead either.
             upload_window_bytes: (memory_bytes / 1_024).min(4 << 20) as u32,

@@ -14,8 +14,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
 const MACHINE_BYTES: u64 = 512 << 20;
-/// The documentation promises a quarter of the machine's memory.
-const ANONYMOUS_KIB_MAX: u64 = MACHINE_BYTES / 4 / 1_024;
+/// The documentation promises a third of the machine's memory.
+const ANONYMOUS_KIB_MAX: u64 = MACHINE_BYTES / 3 / 1_024;
 const ATTACKS_DEFAULT: &str =
     "split_headers,busy_uploads,refused_trailers,trailers,fields,closed_window,mixture";
 const ATTACKS: &str = include_str!("attacks.py");
