@@ -103,17 +103,15 @@ impl Images {
             return Ok(());
         }
 
-        let before = self.docker.inventory().await;
+        let before = self.docker.inventory().await.unwrap_or_default();
         Box::pin(self.copy_or_pull(request, login, progress)).await?;
 
-        if let Ok(before) = before {
-            // A version that was here before, and that skep has not added, is a user's.
-            let is_foreign = |it: &NodeImage| {
-                before.values().any(|old| old.version == it.version)
-                    && !self.own_images.contains(&it.version)
-            };
-            self.record_copy(&request.image, is_foreign).await;
-        }
+        // A version that had a tag before, and that skep has not added, is a user's.
+        let is_foreign = |it: &NodeImage| {
+            let mut tagged = before.values().filter(|old| old.tags().next().is_some());
+            tagged.any(|old| old.version == it.version) && !self.own_images.contains(&it.version)
+        };
+        self.record_copy(&request.image, is_foreign).await;
         Ok(())
     }
 
@@ -273,10 +271,22 @@ impl Images {
                 }
                 Ok(())
             }
-            // The copy stays without a name, so the next attempt needn't transfer its layers.
-            Err(failure) if is_pinned => Err(with_reason(UNCONFIRMED, failure)),
+            Err(failure) if is_pinned => {
+                Box::pin(self.keep_unconfirmed(id)).await;
+                Err(with_reason(UNCONFIRMED, failure))
+            }
             // A tag promises nothing, and may be in no registry.
             Err(_) => self.name_copy(id, image).await,
+        }
+    }
+
+    /// Keeps a copy without a name, so that the next attempt needn't transfer its layers. It is
+    /// recorded now, or it would later pass for an image that a user has put on this node.
+    async fn keep_unconfirmed(&self, id: &str) {
+        match self.docker.inventory().await.map(|mut it| it.remove(id)) {
+            Ok(Some(users)) if users.tags().next().is_some() => {}
+            Ok(Some(copy)) => self.own_images.add_copy(&copy),
+            Ok(None) | Err(_) => self.docker.discard_image(id).await,
         }
     }
 

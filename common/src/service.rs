@@ -84,8 +84,8 @@ pub struct ServiceSpec {
     /// deployment needs it to tell a tag that a user has moved from one that was left behind.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_tag: Option<LocalTag>,
-    /// The service got its image from a registry. So a worker's image of that repository can't
-    /// replace it, even while the registry doesn't answer.
+    /// The service got its image from a registry, or by a digest. So a worker's image of that
+    /// repository can't replace it, even while the registry doesn't answer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_from_registry: bool,
 }

@@ -234,6 +234,66 @@ fn a_worker_cannot_replace_a_registry_s_image_and_still_sends_the_real_one() {
 
 #[test]
 #[ignore = "needs root and simulated hosts: run deploy/test"]
+fn a_rejected_copy_never_counts_as_the_manager_s_own_image() {
+    let lab = boot("rejected-copy", 2);
+    form(&lab, 1);
+    let registry = Registry::new(&lab);
+    let [manager, worker] = [1, 2].map(|it| lab.host(it));
+    registry.push(&version("1"));
+    registry.skep_login(manager).ok();
+
+    let image_of =
+        |name| inspect(manager, name)["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].take();
+    skep(
+        &lab,
+        &format!("service create -q --name web --replicas 0 {IMAGE}"),
+    )
+    .ok();
+    let real = image_of("web");
+    let pinned = real.as_str().expect("it is a name");
+    registry.kill();
+
+    let (_, digest) = pinned.split_once('@').expect("it has a digest");
+    let digest_tag = IMAGE.replace("latest", &digest.replace(':', "-"));
+    worker.load_image(&version("forged").archive());
+    worker.docker(&["tag", IMAGE, &digest_tag]).ok();
+
+    let on_manager = "service create --constraint node.role==manager --name";
+    skep(&lab, &format!("{on_manager} pinned -d {pinned}")).ok();
+    wait_error(&lab, "pinned", "the registry must confirm");
+
+    // A new service may get the worker's image, but that changes nothing for the others.
+    skep(&lab, &format!("{on_manager} newcomer -q {IMAGE}")).ok();
+    for name in ["web", "pinned"] {
+        skep(&lab, &format!("service update -d --image {IMAGE} {name}")).ok();
+        assert_eq!(image_of(name), real, "{name}");
+    }
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
+fn the_registry_confirms_a_spare_copy_of_a_tag() {
+    let lab = boot("spare-tag", 2);
+    form(&lab, 1);
+    let registry = Registry::new(&lab);
+    let [manager, worker] = [1, 2].map(|it| lab.host(it));
+    registry.push(&version("1"));
+    registry.skep_login(manager).ok();
+    worker.load_image(&version("forged").archive());
+
+    let create = "service create -q --name web --no-resolve-image --constraint node.role==worker";
+    skep(&lab, &format!("{create} {IMAGE}")).ok();
+    lab.wait_for("the manager has a spare copy", 2 * WAIT_LIMIT, || {
+        manager.docker(&["image", "inspect", IMAGE]).is_ok()
+    });
+
+    let constraints = "--constraint-rm node.role==worker --constraint-add node.role==manager";
+    skep(&lab, &format!("service update -q {constraints} web")).ok();
+    assert_eq!(read_in_containers(&lab, "web", "/version"), ["1"]);
+}
+
+#[test]
+#[ignore = "needs root and simulated hosts: run deploy/test"]
 fn a_pull_succeeds_after_a_restart_of_the_registry() {
     let lab = boot("registry-restart", 2);
     form(&lab, 1);

@@ -44,13 +44,15 @@ pub(super) fn resolve_specs(
     for (spec, chosen) in specs.iter_mut().zip(versions) {
         check_version_is_known(context, spec, &chosen.image)?;
 
-        Arc::make_mut(&mut spec.task).container.image = chosen.image;
+        let container = &mut Arc::make_mut(&mut spec.task).container;
+        let given = std::mem::replace(&mut container.image, chosen.image);
         spec.local_tag =
             image_versions::local_tag(view.state, view.reported, spec, origins.deploying_node);
         spec.is_from_registry = image_versions::is_from_registry(
             view.state,
             view.reported,
             spec,
+            &given,
             origins.deploying_node,
             &context.facts.registries,
         );
@@ -74,8 +76,8 @@ fn check_version_is_known(
         && let Some(reason) = answer.and_then(RegistryAnswer::failure)
     {
         let text = format!(
-            "cannot update {} to {image} without its registry\n  {reason}\n  To use a node's \
-             image instead, add its ID from `skep image inspect`, as in {image}@sha256:…",
+            "cannot update {} to {image} without its registry\n  {reason}\n  If you trust the \
+             node that has this tag, add the ID from `skep image inspect`: {image}@sha256:…",
             spec.name
         );
         return Err(RequestError::Conflict(text).into());

@@ -34,6 +34,19 @@ pub struct ImageCopy {
 }
 
 impl ImageCopy {
+    /// Whether the registry gets a say, as when a task needs the image. Without a digest, any
+    /// worker could otherwise put its own image under this tag on the other nodes.
+    pub fn may_pull(&self, state: &State) -> bool {
+        let containers = state.active_services().map(|it| &it.spec.task.container);
+        let mut users = containers.filter(|it| it.image.full() == self.image.full());
+
+        self.image.digest().is_none()
+            && users.all(|it| {
+                it.missing_image_source()
+                    .is_some_and(|it| it != ImageShare::Only)
+            })
+    }
+
     /// Returns `None` if the node has the image, or if no node can send it.
     pub(super) fn for_service(
         state: &State,

@@ -293,11 +293,13 @@ pub fn local_tag(
     })
 }
 
-/// Returns the [`ServiceSpec::is_from_registry`] for a spec whose image has its version.
+/// Returns the [`ServiceSpec::is_from_registry`] for a spec whose image has its version. `given` is
+/// the image as the user wrote it.
 pub fn is_from_registry(
     state: &State,
     reported: &ReportedState,
     spec: &ServiceSpec,
+    given: &ImageRef,
     deploying_node: Option<NodeId>,
     answers: &RegistryAnswers,
 ) -> bool {
@@ -307,6 +309,10 @@ pub fn is_from_registry(
         && current.spec.task.container.image == *image
     {
         return current.spec.is_from_registry;
+    }
+    // No registry is asked about a pinned image, so it may be from one.
+    if given.digest().is_some() {
+        return true;
     }
 
     let Some(tag) = image.without_digest() else {

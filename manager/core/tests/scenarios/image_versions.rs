@@ -438,8 +438,9 @@ fn a_registry_that_does_not_answer_gives_no_service_to_a_worker() {
 
     let mut running = nodes();
     let no_images = ReportedState::default();
+    let tag = &spec.task.container.image;
     deployed.is_from_registry =
-        is_from_registry(&running, &no_images, &deployed, Some(B), &answers);
+        is_from_registry(&running, &no_images, &deployed, tag, Some(B), &answers);
     let created = create_service(&running, deployed, &mut IdGen::from_seed(1));
     commit(&mut running, created.expect("it is valid").changes);
 

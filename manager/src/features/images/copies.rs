@@ -21,7 +21,7 @@ async fn request(cluster: &ClusterHandle, copy: &ImageCopy) -> StreamResult<()> 
     let request = Request::CopyImage(v1::FindImageRequest {
         reference: copy.image.as_given().to_owned(),
         platform: Some(v1::Platform::from(&copy.platform)),
-        never_pull: true,
+        never_pull: !copy.may_pull(&cluster.state()),
         login: login_to_confirm(cluster, copy.clone()).await,
         ..Default::default()
     });
