@@ -2,7 +2,7 @@
 
 pub(super) mod moves;
 
-use super::confirmation::ConfirmFlag;
+use super::confirmation::{ConfirmFlag, after_confirmation};
 use super::local_node::{self, LocalNode};
 use super::short_names;
 use crate::args::filter::VolumeFilter;
@@ -14,7 +14,7 @@ use crate::error::CliError;
 use crate::render::volumes;
 use crate::terminal::out;
 use clap::{Args, Subcommand};
-use client::{Client, POLL_INTERVAL, Risks};
+use client::{Client, POLL_INTERVAL, Risks, volume_summary};
 use command_line::ExportOptions;
 use common::Name;
 use common::command::{Command, NewVolume, VolumeRemoval};
@@ -340,20 +340,48 @@ async fn prune(client: &Client, filters: &[VolumeFilter], force: bool) -> Result
 }
 
 /// Deletes volumes with their standbys and snapshots. The user has seen and confirmed all of those.
-pub(super) async fn delete_confirmed(client: &Client, names: &[String]) -> Result<(), CliError> {
-    if names.is_empty() {
+pub(super) async fn delete_confirmed(
+    client: &Client,
+    shown: &[VolumeView],
+) -> Result<(), CliError> {
+    if shown.is_empty() {
         return Ok(());
     }
 
+    let names = Vec::from_iter(shown.iter().map(|it| it.name.clone()));
     let removal = VolumeRemoval {
-        volumes: names.to_vec(),
+        volumes: names.clone(),
         ..VolumeRemoval::default()
     };
     let command = Command::RemoveVolumes { removal };
-    client.execute(&command, Risks::AcceptAll).await?;
 
-    wait_for_removal(client, names).await?;
-    print_remaining_copies(client, names).await
+    // The risks are snapshots with data of their own. The list is read after them, so it has all.
+    match client.execute(&command, Risks::Refuse).await {
+        Err(client::Error::Unconfirmed { risks }) => {
+            check_no_new_snapshots(shown, &client.volumes(&names).await?)?;
+
+            let answer = client.execute(&command, Risks::Accept(risks)).await;
+            answer.map_err(after_confirmation)?
+        }
+        answer => answer?,
+    };
+
+    wait_for_removal(client, &names).await?;
+    print_remaining_copies(client, &names).await
+}
+
+fn check_no_new_snapshots(shown: &[VolumeView], current: &[VolumeView]) -> Result<(), CliError> {
+    let known = volume_summary::snapshots(shown);
+    let mut snapshots = volume_summary::snapshots(current).into_iter();
+
+    match snapshots.find(|new| known.iter().all(|it| it.id != new.id)) {
+        Some(new) => Err(CliError::Failed(format!(
+            "no data was deleted, because snapshot {} was taken after the question\n  To delete it \
+             too, run the command again.",
+            new.id
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Prints the removed volumes of which a standby or a snapshot remains. Such a copy is only

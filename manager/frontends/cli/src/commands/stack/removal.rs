@@ -92,9 +92,12 @@ pub(super) async fn remove_with_volumes(
     }
     remove_if_deployed(client, &stack, waiting).await?;
 
-    let names = Vec::from_iter(doomed.into_iter().map(|it| it.name));
-    volume::delete_confirmed(client, &names).await?;
-    out::lines(names.iter().map(|it| format!("Removing volume {it}")))
+    volume::delete_confirmed(client, &doomed).await?;
+    out::lines(
+        doomed
+            .iter()
+            .map(|it| format!("Removing volume {}", it.name)),
+    )
 }
 
 /// Whether the file declares the volume, or it is an anonymous one of the project's services. As
