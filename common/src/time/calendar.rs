@@ -42,6 +42,23 @@ pub fn parse_rfc3339(text: &str) -> Option<i64> {
     Some(midnight + since_midnight - offset)
 }
 
+/// Finds the first timestamp in UTC. Returns the text before it, its second, and the text after it.
+pub fn find_rfc3339(text: &str) -> Option<(&str, WallTime, &str)> {
+    const DATE_LENGTH: usize = "2026-03-01".len();
+
+    text.match_indices('T').find_map(|(position, _)| {
+        let (before, rest) = text.split_at_checked(position.checked_sub(DATE_LENGTH)?)?;
+        let (timestamp, after) = rest.split_once('Z')?;
+        if !timestamp.bytes().all(|it| b"0123456789-T:.".contains(&it)) {
+            return None;
+        }
+
+        // Without a colon, what follows the hour would be read as a time zone.
+        let seconds = parse_rfc3339(timestamp).filter(|_| timestamp.contains(':'))?;
+        Some((before, WallTime(u64::try_from(seconds).ok()? * 1000), after))
+    })
+}
+
 /// Parses a date such as `2026-03-01` into the seconds from 1970 to its start in UTC.
 fn parse_midnight(text: &str) -> Option<i64> {
     let mut parts = text.splitn(3, '-');

@@ -95,6 +95,10 @@ pub struct TimeZone {
     pub rule: String,
 }
 
+/// A date and a time without a zone, such as `2026-03-01 03:00:05`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LocalTime(DateTime);
+
 /// The values that one of the five fields of an expression allows.
 #[derive(PartialEq, Eq)]
 struct Field {
@@ -183,8 +187,29 @@ impl TimeZone {
         format!("{day} {:02}:{:02}", time.hour(), time.minute())
     }
 
+    /// Formats a time as `2026-03-01 03:00:05`.
+    pub fn date_and_time(&self, time: WallTime) -> String {
+        let local = self.parsed().to_datetime(timestamp(time));
+        format!("{} {:.0}", local.date(), local.time())
+    }
+
+    /// Returns the Unix time at which clocks in this zone show a date and time. One that daylight
+    /// saving repeats means its first occurrence.
+    pub fn seconds_at(&self, local: LocalTime) -> i64 {
+        let instant = first_instant(&self.parsed(), local.0);
+        instant.unwrap_or(Timestamp::MAX).as_second()
+    }
+
     fn parsed(&self) -> tz::TimeZone {
         tz::TimeZone::posix(&self.rule).unwrap_or(tz::TimeZone::UTC)
+    }
+}
+
+impl LocalTime {
+    /// Returns `None` for a time with a zone, too.
+    pub fn parse(text: &str) -> Option<LocalTime> {
+        let has_zone = text.parse::<Timestamp>().is_ok();
+        text.parse().ok().filter(|_| !has_zone).map(LocalTime)
     }
 }
 

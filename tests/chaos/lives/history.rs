@@ -346,9 +346,13 @@ impl History {
 /// a life is short, so this returns the true time.
 pub(super) fn time_after(text: &str, words: &str) -> Option<WallTime> {
     let (_, rest) = text.split_once(words)?;
-    let (seconds, fraction) = rest.split_once('.')?;
-    let seconds = parse_rfc3339(&format!("{seconds}Z"))?;
-    let stated = seconds as u64 * 1_000 + fraction.get(..3)?.parse::<u64>().ok()?;
+    let (seconds, fraction) = rest.split_at_checked("2026-03-01 12:00:00".len())?;
+
+    // Only JSON has the milliseconds.
+    let millis = fraction
+        .strip_prefix('.')
+        .and_then(|it| it.get(..3)?.parse().ok());
+    let stated = parse_rfc3339(seconds)? as u64 * 1_000 + millis.unwrap_or(0);
 
     let earliest = runtime::clock::wall().0 - DAY_MS / 2;
     let since_earliest = (stated % DAY_MS + DAY_MS - earliest % DAY_MS) % DAY_MS;

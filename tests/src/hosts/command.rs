@@ -77,6 +77,8 @@ pub(super) fn run_with_input<Word: AsRef<str>>(words: &[Word], input: &[u8]) -> 
     let mut child = Command::new("timeout")
         .args(["--kill-after=5", LIMIT_SECONDS])
         .args(&words)
+        // The times that skep prints must not depend on this machine.
+        .env("TZ", "UTC")
         .stdin(if input.is_empty() {
             Stdio::null()
         } else {

@@ -31,6 +31,7 @@ use terminal::out;
 pub fn run(node: Option<LocalNode>) -> ExitCode {
     // Both respect `NO_COLOR`.
     style::enable(console::colors_enabled() && console::colors_enabled_stderr());
+    render::times::use_zone(runtime::time_zone::local());
 
     let command = if std::env::args_os().skip(1).eq(["help"]) {
         commands::command_with_full_help()

@@ -4,7 +4,7 @@ use super::Invalid;
 use common::WallTime;
 use common::formats::units::parse_duration;
 use common::time::calendar;
-use common::time::cron::{Cron, TimeZone};
+use common::time::cron::{Cron, LocalTime, TimeZone};
 use std::{str::FromStr, time::Duration};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub(crate) enum Moment {
     Ago(Duration),
     /// Unix timestamp in seconds.
     At(i64),
+    /// A time as skep prints it, in the user's time zone.
+    Local(LocalTime),
     /// The last time at which the local clock has shown this.
     TimeOfDay {
         hour: u8,
@@ -30,6 +32,9 @@ impl FromStr for Moment {
         if let Ok(seconds) = whole.parse::<i64>() {
             return Ok(Moment::At(seconds));
         }
+        if let Some(local) = LocalTime::parse(text) {
+            return Ok(Moment::Local(local));
+        }
         if let Some(seconds) = calendar::parse_rfc3339(text) {
             return Ok(Moment::At(seconds));
         }
@@ -44,7 +49,7 @@ impl FromStr for Moment {
 
         Err(Invalid::malformed(
             text,
-            "a time: expected 10m (10 minutes ago), 21:50, 2026-03-01T12:00:00Z or a Unix timestamp",
+            "a time: expected 10m (10 minutes ago), 21:50, \"2026-03-01 21:50\" or a Unix timestamp",
         ))
     }
 }
@@ -54,6 +59,7 @@ impl Moment {
     pub(crate) fn seconds(self, now: WallTime) -> i64 {
         match self {
             Moment::At(seconds) => seconds,
+            Moment::Local(local) => runtime::time_zone::local().seconds_at(local),
             Moment::TimeOfDay { hour, minute } => {
                 last_time(hour, minute, &runtime::time_zone::local(), now)
             }
@@ -99,6 +105,21 @@ mod tests {
     }
 
     #[test]
+    fn a_printed_time_means_the_same_when_it_is_typed() {
+        let zone = TimeZone {
+            name: String::new(),
+            rule: "CET-1".to_owned(),
+        };
+        let printed = zone.date_and_time(WallTime(1_136_073_600_500));
+        assert_eq!(printed, "2006-01-01 01:00:00");
+
+        let Ok(Moment::Local(local)) = printed.parse() else {
+            panic!("it has no zone");
+        };
+        assert_eq!(zone.seconds_at(local), 1_136_073_600);
+    }
+
+    #[test]
     fn moments() {
         let now = WallTime(1_000_000_000_500);
         let cases = [
@@ -108,6 +129,7 @@ mod tests {
             ("1136073600", 1_136_073_600),
             ("1136073600.000000001", 1_136_073_600),
             ("2006-01-01T00:00:00Z", 1_136_073_600),
+            ("2006-01-01T05:00:00+05:00", 1_136_073_600),
         ];
         for (text, seconds) in cases {
             assert_eq!(

@@ -33,6 +33,7 @@ pub(super) mod stacks;
 pub(super) mod status;
 pub(super) mod style;
 pub(super) mod tasks;
+pub(super) mod times;
 pub(super) mod top;
 pub(super) mod usage;
 pub(super) mod volumes;
@@ -43,7 +44,6 @@ pub(super) mod samples;
 
 use common::Name;
 pub(super) use common::formats::text::one_line;
-use common::formats::text::wrapped;
 use common::formats::units::display_age;
 use common::image::{display_image, short_digest};
 use serde_json::Value;
@@ -56,7 +56,10 @@ use tabwriter::TabWriter;
 fn table(rows: impl Iterator<Item = Vec<String>>) -> String {
     let mut with_tabs = String::new();
     for row in rows {
-        let cells: Vec<String> = row.iter().map(|it| one_line(it)).collect();
+        let cells: Vec<String> = row
+            .iter()
+            .map(|it| one_line(&times::localized(it)))
+            .collect();
         with_tabs += &cells.join("\t");
         with_tabs.push('\n');
     }
@@ -78,6 +81,11 @@ fn align(text: &str) -> String {
         .into_inner()
         .expect("flushing to a vector cannot fail");
     String::from_utf8(bytes).expect("padding keeps UTF-8 valid")
+}
+
+/// Lays out a message for the terminal, with local times.
+pub(super) fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
+    common::formats::text::wrapped(prefix, &times::localized(text), columns)
 }
 
 /// Returns `web.1` for `shop_web.1` within the stack `shop`.

@@ -3,6 +3,7 @@
 
 use crate::error::CliError;
 use crate::render::style::Tone;
+use crate::render::times::localized;
 use console::Term;
 use std::io::{self, Write};
 
@@ -60,7 +61,7 @@ pub(crate) fn error(text: &str) {
 
 /// Prints information that is neither a warning nor an error.
 pub(crate) fn note(text: &str) {
-    to_stderr(format!("{text}\n").as_bytes());
+    to_stderr(format!("{}\n", localized(text)).as_bytes());
 }
 
 pub(crate) fn to_stderr(bytes: &[u8]) {
