@@ -56,7 +56,7 @@ pub enum EngineError {
     BadAddress { address: String },
     #[error("Docker Engine does not respond: {detail}; see journalctl -u docker")]
     Unresponsive { detail: String },
-    #[error("Docker Engine has refused the request: {detail}")]
+    #[error("Docker Engine refused the request: {detail}")]
     Refused { detail: String },
 }
 

@@ -117,7 +117,7 @@ pub enum NodeError {
     Unlock(#[from] UnlockError),
     #[error("{LOCKED}. If the key is lost, `skep leave --force` erases this manager's state")]
     Locked,
-    #[error("this machine is a member of a cluster already: `skep leave` first")]
+    #[error("this machine is already in a cluster: `skep leave` first")]
     AlreadyMember,
     #[error("this machine is not a member of a cluster")]
     NotAMember,

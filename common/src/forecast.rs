@@ -107,7 +107,7 @@ pub struct Harm {
 impl Forecast {
     /// Returns a sentence about the nodes that are not listed, if there are any.
     pub fn remark(&self) -> Option<String> {
-        let omitted = format!("Further nodes that are no worse: {}.", self.omitted);
+        let omitted = format!("Other nodes with a smaller impact: {}.", self.omitted);
         let unexamined = format!("Nodes that were not examined: {}.", self.unexamined);
 
         match (self.omitted, self.unexamined) {
@@ -139,7 +139,7 @@ impl NodeForecast {
             }
             (count, _) => {
                 let more = count - SUMMARY_EFFECTS_MAX;
-                lines.push(format!("and {more} more: see `skep why {}`", self.node));
+                lines.push(format!("and {more} more (see `skep why {}`)", self.node));
             }
         }
 
@@ -204,7 +204,7 @@ impl fmt::Display for Effect {
         match &self.outcome {
             Outcome::Continues => f.write_str(" keeps running on other nodes")?,
             Outcome::BackWithin(time) => write!(f, " is back within {}", rounded_up(*time))?,
-            Outcome::StaysDown(cause) => write!(f, " stays down: {}", cause.text())?,
+            Outcome::StaysDown(cause) => write!(f, " stays down, because {}", cause.text())?,
         }
 
         self.caveats.iter().try_for_each(|it| write!(f, ", {it}"))

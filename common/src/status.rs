@@ -112,18 +112,38 @@ impl TaskView {
         format!("{}.{}", self.service_name, self.slot)
     }
 
-    /// Returns a line such as `web.1: preparing on rasp1`.
+    /// Returns a line such as `web.1 is preparing on rasp1 (pulling the image)`.
     pub fn summary(&self) -> String {
         let name = self.name();
-        let state = self.state.as_str().to_lowercase();
+        let node = &self.node_name;
+        let state = match self.state {
+            TaskState::New => "is new",
+            TaskState::Pending => "is pending",
+            TaskState::Assigned => "is assigned",
+            TaskState::Accepted => "is accepted",
+            TaskState::Preparing => "is preparing",
+            TaskState::Ready => "is ready",
+            TaskState::Starting => "is starting",
+            TaskState::Running => "is running",
+            TaskState::Complete => "completed",
+            TaskState::Shutdown => "stopped",
+            TaskState::Failed => "failed",
+            TaskState::Rejected => "was rejected",
+            TaskState::Orphaned => "was orphaned",
+        };
 
-        if self.node_name.is_empty() {
-            format!("{name}: {state}")
+        let sentence = if node.is_empty() {
+            format!("{name} {state}")
         } else if self.node_is_down && !self.state.is_terminal() {
             // Its state is only the last one that the node has reported.
-            format!("{name}: on {}, which is down", self.node_name)
+            format!("{name} is on {node}, which is down")
         } else {
-            format!("{name}: {state} on {}", self.node_name)
+            format!("{name} {state} on {node}")
+        };
+
+        match self.remark.as_str() {
+            "" => sentence,
+            remark => format!("{sentence} ({remark})"),
         }
     }
 

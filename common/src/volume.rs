@@ -181,7 +181,7 @@ string_enum! {
         FirstTask = "where its first task was placed",
         ExistingData = "where it existed before its first task",
         RelativePath = "where the Compose file with the relative path was deployed",
-        Command = "which a user has chosen",
+        Command = "which a user chose",
         Move = "to which it was moved",
         Failover = "whose standby has taken over",
         Restore = "on which it was restored",

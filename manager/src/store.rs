@@ -178,7 +178,7 @@ pub enum StoreError {
     Stopped,
     #[error("cannot start the database writer thread ({0}): restart skep")]
     NoThread(Arc<io::Error>),
-    #[error("the database writer thread panicked. Please report this as a bug of skep")]
+    #[error("the database writer thread panicked. Please report this as a bug in skep")]
     Panicked,
 }
 

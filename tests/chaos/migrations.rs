@@ -101,7 +101,7 @@ impl Migrations {
             }
 
             let status = manager.skep(&["status"]).stdout;
-            let has_failed = status.contains("the migration of stack shop has failed");
+            let has_failed = status.contains("migration of stack shop has failed");
             ensure!(has_failed, "the shop is not deployed:\n{status}");
 
             let attempts = tasks(manager, JOB);

@@ -35,7 +35,7 @@ async fn invalid_commands_report_the_cause() {
 
     node.skep(&format!("init --advertise-addr {}", node.address()))
         .ok();
-    expect_error("init", 1, "member of a cluster already");
+    expect_error("init", 1, "already in a cluster");
 
     for (flags, words) in [
         ("--constraint zone==west", "constraint key"),
@@ -49,7 +49,7 @@ async fn invalid_commands_report_the_cause() {
 
     node.skep("service create -d --name web --replicas 0 box:1")
         .ok();
-    expect_error("service create -d --name web box:1", 1, "exists already");
+    expect_error("service create -d --name web box:1", 1, "already exists");
     expect_error("service rm nosuch", 1, "no such service");
     expect_error("service scale web=x", 2, "x");
     expect_error("node demote self", 1, "only manager");
@@ -200,7 +200,7 @@ async fn a_node_joins_only_with_a_free_and_valid_name() {
     let join_as = |name: &str| cluster.nodes()[2].skep(&format!("{join} --name {name}"));
 
     let error = join_as("n2").refused();
-    for words in ["a node named n2 exists already", "--name", "skep node rm"] {
+    for words in ["a node named n2 already exists", "--name", "skep node rm"] {
         assert!(error.contains(words), "{error}");
     }
     let error = join_as("a/b").refused();

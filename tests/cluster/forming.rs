@@ -88,6 +88,6 @@ async fn nodes_with_the_same_host_name_get_different_names() {
     assert!(
         refused
             .message()
-            .contains(&format!("a node named {host} exists already"))
+            .contains(&format!("a node named {host} already exists"))
     );
 }

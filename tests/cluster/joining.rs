@@ -111,7 +111,7 @@ fn refusals(tokens: &Tokens, address: &str, other: &str) -> Vec<Refusal> {
             message,
         }
     };
-    let not_valid = ["not valid any more", "skep join-token worker"];
+    let not_valid = ["no longer valid", "skep join-token worker"];
     let damaged = &tokens.good[..tokens.good.len() - 1];
     vec![
         to(
@@ -138,13 +138,13 @@ fn refusals(tokens: &Tokens, address: &str, other: &str) -> Vec<Refusal> {
             address,
             "a token of another cluster",
             &tokens.foreign,
-            ["another cluster", "use a token"],
+            ["a different cluster", "use a token"],
         ),
         to(
             other,
             "a manager of another cluster",
             &tokens.good,
-            ["another cluster", "the address"],
+            ["a different cluster", "the address"],
         ),
         to(
             "127.0.0.1:9",
@@ -177,7 +177,7 @@ async fn the_join_token_determines_the_role() {
         .await;
     let refused = again.expect_err("the node is already a member");
     assert!(
-        refused.message().contains("a member of a cluster already"),
+        refused.message().contains("already in a cluster"),
         "{refused:?}"
     );
 }

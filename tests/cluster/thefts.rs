@@ -267,7 +267,7 @@ async fn the_stolen_ca_cannot_pose_as_any_node() {
     assert_ne!(authority(&cluster.nodes()[0]), stolen.authority);
     assert_locked_out(&cluster).await;
     let refusal = try_to_join(&cluster.nodes()[0], &token).await;
-    assert!(refusal.contains("not valid any more"), "{refusal}");
+    assert!(refusal.contains("no longer valid"), "{refusal}");
 
     cluster.start(5).await;
     assert!(must_rejoin(&cluster).await);
@@ -307,5 +307,5 @@ async fn a_stolen_worker_can_neither_return_nor_join() {
     assert!(!gives_access(channel).await);
     assert_ne!(keys(manager).peer_key, before.peer_key);
     let refusal = try_to_join(manager, &token).await;
-    assert!(refusal.contains("not valid any more"), "{refusal}");
+    assert!(refusal.contains("no longer valid"), "{refusal}");
 }

@@ -163,7 +163,7 @@ pub enum OperationFailure {
     ImageMissing,
     #[error("no registry has the image: {detail}")]
     NoSuchImage { detail: String },
-    #[error("the registry does not provide the image now: {detail}")]
+    #[error("the registry can't provide the image right now: {detail}")]
     RegistryUnreachable { detail: String },
     /// Another attempt can succeed.
     #[error("cannot copy the image from other nodes: {detail}")]

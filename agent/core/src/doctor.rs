@@ -236,7 +236,7 @@ fn without_fault(topic: Topic, facts: &Facts) -> Option<Check> {
 
     match topic {
         Topic::Daemon if facts.cluster.is_member => passed("runs, and is a member of a cluster"),
-        Topic::Daemon => passed("runs, and is in no cluster yet"),
+        Topic::Daemon => passed("runs, but isn't in a cluster yet"),
         Topic::Engine => match &facts.engine {
             Some(Engine::Running { version }) => passed(&format!("Docker Engine {version}")),
             Some(_) | None => skipped("cannot use the socket of Docker Engine: run with sudo"),

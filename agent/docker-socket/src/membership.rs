@@ -64,11 +64,11 @@ impl Membership {
         let reason = match self {
             Membership::Member(member) if member.role == Role::Manager => return Ok(member),
             Membership::Member(_) => {
-                "This node is not a swarm manager. It is a worker of skep: run the command on a \
+                "This node is not a swarm manager. It is a skep worker: run the command on a \
                  manager, or give the service the constraint `node.role == manager`"
             }
             Membership::None => {
-                "This node is not a swarm manager. It is in no cluster of skep: create one with \
+                "This node is not a swarm manager. It isn't in a skep cluster: create one with \
                  `skep init`, or join one with `skep join`"
             }
             Membership::Locked => runtime::autolock::LOCKED,

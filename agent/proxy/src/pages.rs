@@ -38,7 +38,7 @@ impl ErrorPage {
         match self {
             ErrorPage::Refused(Refusal::UnknownName) => (
                 StatusCode::NOT_FOUND,
-                "There is no site with this name here.",
+                "No site is configured for this name.",
             ),
             ErrorPage::Refused(Refusal::UnknownPath) => {
                 (StatusCode::NOT_FOUND, "This site has nothing at this path.")
@@ -54,7 +54,7 @@ impl ErrorPage {
             ErrorPage::Refused(Refusal::UntrustedProxy) => (
                 StatusCode::FORBIDDEN,
                 "This site is only for the local network, and the request came through a proxy. If \
-                 that is yours, name it with `skep domain config --trusted-add`.",
+                 that proxy is yours, trust it with `skep domain config --trusted-add`.",
             ),
             ErrorPage::Refused(Refusal::FromCluster) => (
                 StatusCode::FORBIDDEN,
@@ -80,11 +80,11 @@ impl ErrorPage {
             ),
             ErrorPage::LoginNeeded => (
                 StatusCode::UNAUTHORIZED,
-                "This site needs a user name and a password.",
+                "This site needs a username and password.",
             ),
             ErrorPage::TooManyLogins => (
                 StatusCode::TOO_MANY_REQUESTS,
-                "Too many wrong passwords have come from your address. Try again in a moment.",
+                "Too many failed logins from your address. Try again in a moment.",
             ),
             ErrorPage::NoLoginService => (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -92,21 +92,21 @@ impl ErrorPage {
             ),
             ErrorPage::NoTask => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "The application of this site is not running. If it is yours, `skep why` says why.",
+                "The application behind this site isn't running. If it is yours, `skep why` says why.",
             ),
             ErrorPage::NoConnection => (
                 StatusCode::BAD_GATEWAY,
-                "The application of this site accepts no connection. If it is yours, check that it \
+                "The application behind this site isn't accepting connections. If it is yours, check that it \
                  listens on 0.0.0.0, at the port that `skep domain ls` shows.",
             ),
             ErrorPage::BrokenAnswer => (
                 StatusCode::BAD_GATEWAY,
-                "The application of this site has not completed its answer. If it is yours and \
+                "The application behind this site didn't finish its response. If it is yours and \
                  speaks only HTTPS, its domain needs `protocol: https`.",
             ),
             ErrorPage::NoAnswer => (
                 StatusCode::GATEWAY_TIMEOUT,
-                "The application of this site has not answered in time.",
+                "The application behind this site didn't respond in time.",
             ),
         }
     }

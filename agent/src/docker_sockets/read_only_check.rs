@@ -15,7 +15,7 @@ use std::{fs, io};
 #[derive(Debug, Clone)]
 pub(crate) struct ReadOnlyCheck {
     sources: Vec<PathBuf>,
-    /// A volume that exists already may bind any path.
+    /// A volume that already exists may bind any path.
     volumes: Vec<String>,
     sockets: Vec<PathBuf>,
 }

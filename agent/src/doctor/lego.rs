@@ -6,7 +6,7 @@ use runtime::lego::{Lego, LegoError};
 use std::time::Duration;
 
 const TIME_LIMIT: Duration = Duration::from_secs(20);
-const INSTALL: &str = "download lego from https://github.com/go-acme/lego/releases, and put it into \
+const INSTALL: &str = "download lego from https://github.com/go-acme/lego/releases, and put it in \
                        /usr/local/bin. Debian's package lacks many providers";
 
 pub(crate) async fn check(lego: &Lego, settings: &AcmeSettings) -> Check {

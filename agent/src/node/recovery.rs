@@ -46,7 +46,7 @@ impl LocalNode {
             .map_err(|error| NodeError::Refused(error.to_string()))?;
         if recovery.backup.is_some() && recovery.node.is_some() {
             summary.push(
-                "This machine is in a cluster now: all that is not in the backup is lost."
+                "This machine is in a cluster now: anything that isn't in the backup will be lost."
                     .to_owned(),
             );
         }

@@ -65,7 +65,7 @@ pub(super) enum SourceError {
     #[error("the primary has no disk at {} (mount its disk)", .0.display())]
     NoDisk(PathBuf),
     #[error(
-        "{container} writes to another folder than the one that is now at {}, such as after a disk \
+        "{container} writes to a different folder than the one that is now at {}, such as after a disk \
          was mounted there (save its files with `skep cp`, then restart it)",
         path.display()
     )]

@@ -18,7 +18,7 @@ const CONTEXT: SealContext<'static> = SealContext {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    #[error("this is not a backup of skep, or it is from a newer version")]
+    #[error("this is not a skep backup, or it is from a newer version")]
     UnknownFormat,
     #[error("the backup is damaged: use another one")]
     Damaged,

@@ -53,7 +53,7 @@ pub enum CodecError {
          later one, on this node"
     )]
     Unknown { detail: String },
-    #[error("a value cannot be encoded: {detail}. Please report this as a bug of skep")]
+    #[error("a value cannot be encoded: {detail}. Please report this as a bug in skep")]
     Unwritable { detail: String },
     #[error(
         "the key file {path} cannot be used ({cause}): free some disk space, or correct its \

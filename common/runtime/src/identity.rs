@@ -72,7 +72,7 @@ pub enum IdentityError {
     },
     #[error("this node's identity in {path} is damaged ({detail}): {REMEDY}")]
     Damaged { path: PathBuf, detail: String },
-    #[error("no key can be made ({0}). This is a bug of skep: please report it")]
+    #[error("no key can be made ({0}). This is a bug in skep: please report it")]
     NoKey(#[from] rcgen::Error),
     #[error("{0}: {REMEDY}")]
     Certificate(#[from] BadCertificate),

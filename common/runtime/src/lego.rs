@@ -233,7 +233,7 @@ async fn output(command: &mut Command) -> Result<Output, LegoError> {
 /// lego has only one exit code for failures, so the cause comes from the last line of its log.
 fn failure(log: &str, provider: &str) -> LegoError {
     let last_line = log.lines().rfind(|it| !it.trim().is_empty());
-    let last_line = last_line.unwrap_or("it has printed no reason");
+    let last_line = last_line.unwrap_or("it gave no reason");
 
     // Version 4 begins a line with the time, and version 5 ends it with the error.
     let reason = match last_line.split_once(" error=") {

@@ -58,11 +58,11 @@ pub struct TaskFailed {
 pub enum FailureCause {
     #[error("failed: {0}")]
     Error(String),
-    #[error("panicked: {0}. This is a bug of skep: please report it with the lines above")]
+    #[error("panicked: {0}. This is a bug in skep: please report it with the lines above")]
     Panic(String),
     #[error("did not stop in time and was aborted")]
     Aborted,
-    #[error("are stuck: {0} neither stopped nor could be aborted. This is a bug of skep")]
+    #[error("are stuck: {0} neither stopped nor could be aborted. This is a bug in skep")]
     Stuck(usize),
 }
 

@@ -17,7 +17,7 @@ pub enum BadLocation {
          s3:https://HOST/BUCKET"
     )]
     UnknownForm,
-    #[error("the credentials for S3 belong into AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
+    #[error("the credentials for S3 belong in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
     Credentials,
 }
 

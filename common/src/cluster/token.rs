@@ -18,7 +18,7 @@ const PREFIX: &str = "SKEP-1-";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    #[error("this is a Docker Swarm join token: run `skep join-token worker` on a manager of skep")]
+    #[error("this is a Docker Swarm join token: run `skep join-token worker` on a skep manager")]
     OfSwarm,
     #[error(
         "this is not a join token: a token begins with SKEP-1- and is printed by \

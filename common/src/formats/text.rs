@@ -32,6 +32,23 @@ pub fn wrapped(prefix: &str, text: &str, columns: Option<usize>) -> String {
     result + "\n"
 }
 
+/// Capitalizes the first word, unless it looks like a name such as `rasp2` or `shop_db`.
+pub fn capitalized(text: &str) -> String {
+    let first_word = text.split([' ', ',']).next().unwrap_or_default();
+    let is_english = first_word
+        .bytes()
+        .all(|it| it.is_ascii_lowercase() || it == b'\'');
+
+    let mut result = text.to_owned();
+    if is_english
+        && first_word != "skep"
+        && let Some(first_letter) = result.get_mut(..1)
+    {
+        first_letter.make_ascii_uppercase();
+    }
+    result
+}
+
 /// Quotes a word for a shell.
 pub fn quoted(word: impl ToString) -> String {
     let word = word.to_string();
@@ -65,6 +82,19 @@ pub fn joined(values: &[impl ToString], separator: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn names_are_not_capitalized() {
+        for (text, expected) in [
+            ("it's down", "It's down"),
+            ("rasp2 is down", "rasp2 is down"),
+            ("web.1, web.2", "web.1, web.2"),
+            ("skep waits", "skep waits"),
+            ("", ""),
+        ] {
+            assert_eq!(super::capitalized(text), expected);
+        }
+    }
+
     #[test]
     fn colors_are_removed() {
         let line = "at \x1b[1;33mWARN\x1b[0m [main] slow";

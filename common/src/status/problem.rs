@@ -4,6 +4,7 @@
 use super::Remedy;
 use crate::Name;
 use crate::domains::DomainName;
+use crate::formats::text::capitalized;
 use crate::stack::git::GitSource;
 use crate::volume::VolumeName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -262,6 +263,31 @@ impl Problem {
 
     pub fn needs_attention(&self) -> bool {
         self.severity != Severity::Progress
+    }
+
+    /// Returns the summary as the first line of an entry.
+    pub fn headline(&self) -> String {
+        self.in_sentence_case(&self.summary)
+    }
+
+    /// Returns the reason as a paragraph below the headline.
+    pub fn explanation(&self) -> Option<String> {
+        let mut text = self.in_sentence_case(self.reason.as_ref()?.trim_end());
+
+        if !text.ends_with(['.', '?', '!']) {
+            text.push('.');
+        }
+        Some(text)
+    }
+
+    fn in_sentence_case(&self, text: &str) -> String {
+        let first_word = text.split(' ').next().unwrap_or_default();
+
+        if first_word == self.subject.to_string() {
+            text.to_owned()
+        } else {
+            capitalized(text)
+        }
     }
 
     /// Returns the summary and the reason as one line, for users who have access to the cluster.

@@ -27,7 +27,7 @@ pub struct StandbyPolicy {
     /// How long the primary must be down before an automatic failover. A reboot loses nothing, and
     /// a failover does.
     pub failover_after: Duration,
-    /// No standby takes over by itself that was further behind. See [`Self::loss_limit`].
+    /// No standby takes over automatically that was further behind. See [`Self::loss_limit`].
     pub max_loss: Option<Duration>,
 }
 

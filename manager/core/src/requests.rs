@@ -74,7 +74,7 @@ impl From<Conflict> for RequestError {
 /// Refuses a new object whose name is in use.
 fn name_exists<T>(kind: &str, name: &Name) -> Answer<T> {
     conflict(format!(
-        "a {kind} named {name} exists already: choose another name, or remove that one with \
+        "a {kind} named {name} already exists: choose another name, or remove that one with \
          `skep {kind} rm {name}`"
     ))
 }
@@ -94,7 +94,7 @@ fn belongs_to(stack: &Name, owner: Option<&Name>, labels: &BTreeMap<String, Stri
 fn name_taken<T>(kind: &str, name: &Name, owner: Option<&Name>) -> Answer<T> {
     let owner = describe_owner(owner);
     conflict(format!(
-        "a {kind} named {name} exists already and {owner}: choose another name in the file \
+        "a {kind} named {name} already exists and {owner}: choose another name in the file \
          (`name:`), or use the existing {kind} (`external: true`)"
     ))
 }

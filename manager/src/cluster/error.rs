@@ -32,7 +32,7 @@ pub enum ClusterError {
     #[error("this manager's storage failed: {reason}")]
     Storage { reason: String },
     #[error(
-        "the leader panicked: {panic}. This is a bug of skep: please report it with the leader's \
+        "the leader panicked: {panic}. This is a bug in skep: please report it with the leader's \
          log"
     )]
     LeaderPanicked { panic: String },

@@ -179,7 +179,7 @@ async fn check_has_no_other_cluster(
 
     let id = found.id;
     let risk = format!(
-        "the repository has backups already, which this cluster will not list; to get them back, \
+        "the repository already has backups, which this cluster will not list; to get them back, \
          use `skep restore --from` instead, or later with `--snapshot {id:.8}`"
     );
     Err(OperationError::NeedsConfirmation { risks: vec![risk] })

@@ -24,7 +24,7 @@ const MISSED_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error(
-        "this join token is not valid any more: get the current one from a manager with `skep \
+        "this join token is no longer valid: get the current one from a manager with `skep \
          join-token worker` or `skep join-token manager`"
     )]
     InvalidToken,

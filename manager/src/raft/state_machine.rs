@@ -26,7 +26,7 @@ const LARGE_ENTRY_BYTES: usize = 64 << 10;
 /// Every manager fails at the same entry, also after a restart. So the message has the way out.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "entry {index} of the replicated log causes a panic ({panic}). This is a bug of skep: please \
+    "entry {index} of the replicated log causes a panic ({panic}). This is a bug in skep: please \
      report it. To continue without this entry and all later ones, run `skep recover \
      --before-entry {index}` on one manager"
 )]

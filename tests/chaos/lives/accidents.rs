@@ -106,7 +106,7 @@ impl<'a> Life<'a> {
         Ok(())
     }
 
-    /// Unless a standby takes over by itself, the owner asks for that.
+    /// Unless a standby takes over automatically, the owner asks for that.
     pub(super) fn lose_primary(&mut self, death: Death) -> Played {
         self.calm_down();
         let primary = self.board(Which::Primary);

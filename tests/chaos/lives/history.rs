@@ -232,13 +232,13 @@ impl History {
     /// Takes note of the losses that `skep status` states for automatic failovers.
     fn note_failovers(&mut self, view: &View) {
         for problem in view.problems.iter().map(|it| text(it, "Text")) {
-            let Some(time) = time_after(problem, " has written after ") else {
+            let Some(time) = time_after(problem, " wrote after ") else {
                 continue;
             };
 
             // The problem names any volume of the group, and its end can change.
             let (failover, _) = problem
-                .split_once(", without")
+                .split_once(", and lost")
                 .expect("it has a first part");
             if self.failovers.insert(failover.to_owned()) {
                 eprintln!("# skep status: {problem}");

@@ -18,7 +18,7 @@ use tests::hosts::{Host, Output};
 const BOARDS_MAX: usize = 5;
 /// The owner has only the words of a question. These name a loss.
 const LOSSES: [&str; 4] = [
-    "lacks the last changes",
+    "lacks the latest changes",
     "this deletes",
     "nowhere else",
     "gives up the data",

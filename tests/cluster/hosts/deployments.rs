@@ -132,7 +132,7 @@ fn an_interrupted_deployment_can_be_watched_or_cancelled() {
     );
     let status = host.shell("skep status").stdout;
     assert!(
-        status.contains("stack shop runs its old version"),
+        status.contains("Stack shop runs its old version"),
         "{status}"
     );
     assert!(has_version(1));

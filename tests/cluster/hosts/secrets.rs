@@ -379,7 +379,7 @@ fn check_output(host: &Host, id: &str, secret: &str, config: &str) {
     expect_error(
         &["secret", "create", "db-password", "/etc/hostname"],
         1,
-        "exists already",
+        "already exists",
     );
     expect_error(
         &["config", "create", "new", "/nowhere"],

@@ -256,7 +256,7 @@ impl Owner {
             let Err(refusal) = command(cluster.client(leader)).await else {
                 return true;
             };
-            refusal.message().contains("exists already") || refusal.code() == tonic::Code::NotFound
+            refusal.message().contains("already exists") || refusal.code() == tonic::Code::NotFound
         };
         self.cluster
             .wait_for("a command is confirmed", is_done)

@@ -119,15 +119,15 @@ fn a_volume_comes_back_from_a_snapshot_and_the_replaced_data_stays() {
     let failure = skep(&lab, "backup run").refused();
     assert!(failure.contains("there is no repository"), "{failure}");
     let status = || skep(&lab, "status").stdout;
-    assert!(status().contains("cannot back up app_rows"), "{}", status());
+    assert!(status().contains("Cannot back up app_rows"), "{}", status());
 
     skep(&lab, "backup check").refused();
-    assert!(status().contains("cannot check"), "{}", status());
+    assert!(status().contains("Cannot check"), "{}", status());
     assert!(snapshots_of_rows(&lab).contains(&first));
 
     host.shell("mv /srv/unmounted /srv/backups").ok();
     skep(&lab, "backup run").ok();
-    assert!(!status().contains("cannot back up"), "{}", status());
+    assert!(!status().contains("Cannot back up"), "{}", status());
     assert!(!snapshots_of_rows(&lab).contains(&first));
     let in_repository = host.shell(&format!("{restic} list snapshots")).ok();
     assert!(!in_repository.contains(&first), "{in_repository}");

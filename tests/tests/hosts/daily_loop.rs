@@ -72,7 +72,7 @@ fn edits_are_deployed_and_a_failed_image_stays_away() {
     assert!(run("skep service ls").ok().contains("(update failed)"));
     let status = run("skep status").stdout;
     assert!(
-        status.contains("the update of service notes_web has failed"),
+        status.contains("The update of service notes_web has failed"),
         "{status}"
     );
 

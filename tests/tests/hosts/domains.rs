@@ -307,7 +307,7 @@ fn secrets_give_a_site_its_certificate_and_its_logins() {
     let own = "https://own.example.com";
 
     deploy("other.example.com", 90, "ann:first", 401);
-    wait_for_problem("its certificate is not for own.example.com");
+    wait_for_problem("certificate is not for own.example.com");
     wait_for_answer("https://inner.local", "-k", "401");
 
     let tasks = running(manager, "private_web");
@@ -325,7 +325,7 @@ fn secrets_give_a_site_its_certificate_and_its_logins() {
 
     deploy("own.example.com", 90, "ann:$2y$05$hash", 204);
     wait_for_answer(own, "-u ann:second", "503");
-    wait_for_problem("no visitor can log in to own.example.com");
+    wait_for_problem("No visitor can log in to own.example.com");
     assert_eq!(running(manager, "private_web")[0]["ID"], tasks[0]["ID"]);
 }
 

@@ -61,7 +61,7 @@ fn a_running_task_gets_a_lease_with_the_third_manager_and_outlasts_a_switch_rebo
     let primary = ledger.primary().expect("it has a primary");
 
     let why = skep(&lab, "why app_db").stdout;
-    assert!(why.contains("only by command"), "{why}");
+    assert!(why.contains("only fails over manually"), "{why}");
     wait_for_status(&lab, lab.host(1), "fewer than three managers");
     let failover = || skep(&lab, "volume ls --format {{.Failover}}").stdout;
     assert!(!failover().contains("auto"));

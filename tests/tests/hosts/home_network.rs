@@ -217,7 +217,7 @@ fn all_backends_answer_before_and_after_the_address_leaves_a_hung_proxy() {
     let find_proxy = format!("pgrep -u {} -f 'serve-domain[s]'", proxies::USER_ID);
     let proxy = manager.shell(&find_proxy).ok();
     manager.shell(&format!("kill -STOP {proxy}")).ok();
-    house.wait_for_problem("the proxy of node rasp1 does not answer");
+    house.wait_for_problem("proxy of node rasp1 does not answer");
     lab.wait_for("the address moves", WAIT_LIMIT, || {
         lab.host(2).holds_address(&house.floating) && !manager.holds_address(&house.floating)
     });

@@ -322,7 +322,7 @@ fn the_clone_of_a_manager_is_reported_and_never_votes() {
         first
             .skep(&["status"])
             .stdout
-            .contains("two machines have the card of node rasp3")
+            .contains("Two machines claim to be node rasp3")
     };
     let has_lost_vote = |host: &Host| host.shell("test -e /var/lib/skep/set-aside").is_ok();
 

@@ -119,7 +119,7 @@ fn three_managers_wait_for_the_network_replace_lost_tasks_and_spread_them_again(
     lab.wait_for("the status shows what skep waits for", WAIT_LIMIT, || {
         skep(&lab, "status")
             .stdout
-            .contains("the network may have failed")
+            .contains("The network may have failed")
     });
     eprintln!("{}", skep(&lab, "status").stdout);
 

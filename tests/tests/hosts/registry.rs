@@ -113,7 +113,7 @@ fn all_replicas_run_the_pinned_version_while_the_tag_moves() {
         &format!("service update -q --force --image {IMAGE} web"),
     );
     assert!(
-        offline.is_ok() && offline.stderr.contains("using the version on the nodes"),
+        offline.is_ok() && offline.stderr.contains("that's on the nodes"),
         "{offline:?}"
     );
     assert_runs(&lab, "1");

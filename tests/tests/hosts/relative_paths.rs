@@ -71,7 +71,10 @@ fn files_are_sent_along_and_data_is_never_overwritten() {
     create_project(laptop);
 
     let plan = deploy(laptop).ok();
-    assert!(plan.contains("./site: a copy is sent along"), "{plan}");
+    assert!(
+        plan.contains("./site: uploaded with the deployment"),
+        "{plan}"
+    );
     assert!(
         plan.contains("./data: data in /srv/skep/shop/data"),
         "{plan}"
@@ -89,7 +92,7 @@ fn files_are_sent_along_and_data_is_never_overwritten() {
     create_project(manager);
     let plan = deploy(manager).ok();
     assert!(plan.contains("2 unchanged"), "{plan}");
-    assert!(!plan.contains("a copy is sent along"), "{plan}");
+    assert!(!plan.contains("uploaded with the deployment"), "{plan}");
 
     // An edit of read-only files rolls out, but the application's data stays as it is.
     worker

@@ -95,7 +95,7 @@ fn an_upgrade_waits_for_its_snapshot_and_is_undone_with_it() {
     lab.wait_for("the status says how to go on", WAIT_LIMIT, || {
         skep(&lab, "status")
             .stdout
-            .contains("cannot take a snapshot")
+            .contains("Cannot take a snapshot")
     });
     in_volume(host, "app_uploads", "test ! -e schema-2");
     assert_eq!(containers(host, "app_web"), running);

@@ -138,7 +138,7 @@ fn an_agent_adopts_the_network_of_an_earlier_attempt() {
     let options = "--network back --constraint node.hostname==rasp2";
     let create = format!("service create -d --name web {options} box:1 http 80");
     skep(&lab, &create).ok();
-    let reason = "waiting for Docker Engine to create the network back";
+    let reason = "for Docker Engine to create the network back";
     wait_error(&lab, "web", reason);
     let why = skep(&lab, "why web").stdout;
     assert!(why.contains(reason), "{why}");

@@ -21,7 +21,7 @@ fn a_blocked_path_between_two_workers_is_reported_until_it_works() {
     .ok();
 
     lab.cut_between(2, 3);
-    wait_for_status(&lab, lab.host(1), "container traffic is blocked");
+    wait_for_status(&lab, lab.host(1), "Container traffic is blocked");
 
     let status = || skep(&lab, "status").stdout;
     let found = status();
@@ -104,7 +104,7 @@ fn two_boards_that_have_both_taken_over_say_so() {
 
     lab.heal_all();
     for host in lab.hosts() {
-        wait_for_status(&lab, host, "the cluster has split in two");
+        wait_for_status(&lab, host, "The cluster has split in two");
     }
 
     lab.power_off(1);

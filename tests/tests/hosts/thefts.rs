@@ -84,7 +84,7 @@ fn remove_stolen(lab: &Lab) {
     let refusal = skep(lab, "backup run").refused();
     assert!(refusal.contains("on hold"), "{refusal}");
     let problems = skep(lab, "status").stdout;
-    assert!(problems.contains("backups are on hold"), "{problems}");
+    assert!(problems.contains("Backups are on hold"), "{problems}");
     wait_for_site(lab, lab.host(1));
 }
 
@@ -174,7 +174,7 @@ fn the_thief_of_one_of_two_managers_cannot_join_and_reads_no_later_backup() {
         owner.address(),
     ];
     let refusal = thief.skep(&join).refused();
-    assert!(refusal.contains("another cluster"), "{refusal}");
+    assert!(refusal.contains("a different cluster"), "{refusal}");
 
     // A copy with a new passphrase still has the master key that the thief has.
     let copy = "cp -a /srv/old /srv/copy &&

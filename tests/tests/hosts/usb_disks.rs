@@ -35,7 +35,7 @@ fn a_task_waits_for_its_disk() {
 
     host.shell(ADD_TO_FSTAB).ok();
     deploy(&lab, "/var/lib/data/usb");
-    wait_for_text(&lab, "why app_db", "no disk is mounted");
+    wait_for_text(&lab, "why app_db", "No disk is mounted");
     host.shell(MOUNT).ok();
     wait_running(&lab, host, "app_db", 1);
 
@@ -102,7 +102,7 @@ fn a_standby_needs_its_disk_and_the_folder_that_the_task_writes_to() {
     // The owner copies the data to a disk, and forgets to stop the task.
     primary.shell("cd /var/lib/data; cp -a usb disk").ok();
     primary.shell(MOUNT).ok();
-    wait_for_text(&lab, status, "writes to another folder");
+    wait_for_text(&lab, status, "writes to a different folder");
 }
 
 #[test]
@@ -257,7 +257,7 @@ fn a_full_disk_under_a_task_is_reported_until_it_has_room_again() {
     wait_running(&lab, host, "app_db", 1);
 
     host.shell("head -c 19M /dev/zero >/srv/usb/film").ok();
-    wait_for_text(&lab, "status", "a task writes to /srv/usb");
+    wait_for_text(&lab, "status", "A task writes to /srv/usb");
     host.shell("rm /srv/usb/film").ok();
     wait_for_text(&lab, "status", "Nothing needs attention");
 }

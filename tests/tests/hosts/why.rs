@@ -229,7 +229,7 @@ fn why_finds_causes_in_nodes_and_volumes() {
 
     let forecast = host.shell("skep why rasp2").ok();
     for text in [
-        "away stays down: volume away is only there",
+        "away stays down, because volume away has no copy on another node",
         "skep volume update --failover auto away",
     ] {
         assert!(forecast.contains(text), "{forecast}");

@@ -261,7 +261,7 @@ mod tests {
                 topic: Topic::Power,
                 outcome: Outcome::Warning,
                 text: "the voltage has been too low".to_owned(),
-                fix: Fix::advice("use the board's official power supply and a short cable"),
+                fix: Fix::advice("use the official power supply and a short cable"),
             },
         ];
         faulty.links = vec![Link {
@@ -296,8 +296,8 @@ mod tests {
                                     (heartbeats) [2J
                                       sudo ufw prepend allow from 10.0.0.0/24 to any app skep
               warning  power        the voltage has been too low
-                                    - use the board's official power supply and a
-                                      short cable
+                                    - use the official power supply and a short
+                                      cable
 
             On kitchen-zero, `sudo skep-agent doctor --fix` runs the commands for: firewall.
         "#]]
@@ -315,7 +315,7 @@ mod tests {
               problem  firewall     ufw blocks 7374/tcp (image copies), 7374/udp (heartbeats) [2J
                                       sudo ufw prepend allow from 10.0.0.0/24 to any app skep
               warning  power        the voltage has been too low
-                                    - use the board's official power supply and a short cable
+                                    - use the official power supply and a short cable
                        link         to rasp1: 7374/udp blocked, tunnel 0.4 ms, MTU 1500
                        added        device vxskep
 

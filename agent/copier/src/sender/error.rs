@@ -19,7 +19,7 @@ pub enum SendError {
     },
     #[error("the path {0} contains a symlink (use the path to which it leads)")]
     SymlinkInPath(PathBuf),
-    #[error("{0} is on another file system than its volume (make it a volume of its own)")]
+    #[error("{0} is on a different file system than its volume (make it a volume of its own)")]
     NestedMount(PathBuf),
     #[error("{0} is more than {DEPTH_MAX} folders deep (move it up)")]
     TooDeep(PathBuf),

@@ -187,7 +187,7 @@ impl Finding {
                 "{device} saves power, which delays heartbeats, so the node may be marked as down"
             ),
             Finding::UnderVoltage(Urgency::Now) => {
-                "the voltage is too low, which slows the board and can damage its SD card"
+                "the voltage is too low, which slows the node down and can damage its SD card"
                     .to_owned()
             }
             Finding::UnderVoltage(Urgency::Later) => {
@@ -241,7 +241,7 @@ impl Finding {
             )])
             .and_then(
                 "this lasts until the next boot: set the MTU in the network's configuration \
-                     too, or mend the switch or VPN that drops large packets",
+                     too, or fix the switch or VPN that drops large packets",
             ),
             Finding::NetworkOverlaps { network, route } => {
                 remove_bridge(route).unwrap_or_else(|| {
@@ -270,7 +270,7 @@ impl Finding {
                 Fix::automatic([now, at_boot])
             }
             Finding::UnderVoltage(_) => Fix::advice(
-                "use the board's official power supply and a short cable, and give USB disks their \
+                "use the official power supply and a short cable, and give USB disks their \
                  own supply",
             ),
             Finding::DiskFull(_) => Fix::manual([

@@ -385,7 +385,7 @@ fn faults_of_the_network() {
     expect![[r#"
         problem mtu: packets of 1400 bytes reach 10.0.0.3, but those of 1500 are lost, which stalls downloads
           # sudo ip link set dev eth0 mtu 1400
-          - this lasts until the next boot: set the MTU in the network's configuration too, or mend the switch or VPN that drops large packets
+          - this lasts until the next boot: set the MTU in the network's configuration too, or fix the switch or VPN that drops large packets
         problem subnets: the network back (10.192.0.0/20) overlaps with 10.192.0.0/16 on wg0
           - create the network back again, with another `--subnet`
         problem subnets: the network back (10.192.0.0/20) overlaps with 10.192.8.0/24 on br-5f0e3c1a9b7d
@@ -416,10 +416,10 @@ fn faults_of_the_network() {
 #[test]
 fn faults_of_the_hardware() {
     expect![[r#"
-        problem power: the voltage is too low, which slows the board and can damage its SD card
-          - use the board's official power supply and a short cable, and give USB disks their own supply
+        problem power: the voltage is too low, which slows the node down and can damage its SD card
+          - use the official power supply and a short cable, and give USB disks their own supply
         warning power: the voltage has been too low since the last boot
-          - use the board's official power supply and a short cable, and give USB disks their own supply
+          - use the official power supply and a short cable, and give USB disks their own supply
         problem disk: the disk of /var/lib/docker is almost full: 1GiB of 32GiB are free
           # sudo apt-get clean
           # sudo docker builder prune --force

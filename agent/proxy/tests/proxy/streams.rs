@@ -66,7 +66,7 @@ async fn there_is_no_tunnel_unless_both_sides_agree() {
     client
         .write("GET /admin HTTP/1.1\nHost: other.example\nConnection: close\n\n")
         .await;
-    assert_has(&client.read_all().await, "no site with this name");
+    assert_has(&client.read_all().await, "No site is configured");
 
     let mut client = upgrade(&world, "/socket", "h2c").await;
     assert_has(&client.read_until("\r\n\r\n").await, "502 Bad Gateway");

@@ -387,7 +387,7 @@ impl Session {
         heartbeat: &mut Heartbeat,
         stream: &mut Stream,
     ) -> Result<(), SessionEnd> {
-        let closed = || SessionEnd::Failed("the manager has closed the session".to_owned());
+        let closed = || SessionEnd::Failed("the manager closed the session".to_owned());
         let message = received.map_err(refusal)?.ok_or_else(closed)?;
 
         let malformed = |error| SessionEnd::Failed(format!("malformed message: {error}"));

@@ -26,7 +26,7 @@ pub(crate) enum BuilderError {
     /// The builder has reported a failure, for example of a step.
     #[error("{message}")]
     Failed { message: String },
-    #[error("the builder has stopped without a reason")]
+    #[error("the builder stopped without giving a reason")]
     NoResult,
 }
 

@@ -189,7 +189,7 @@ fn report_progress(mut agent: UnixStream) -> impl FnMut(Progress) {
 
 fn failure(error: &SendError, setup: &Setup) -> FromProcess {
     let (name, cause) = match error {
-        SendError::Replaced(name) => (name, "is another folder than the one that was synced"),
+        SendError::Replaced(name) => (name, "is not the folder that was synced"),
         SendError::WentBack(name) => (name, "has gone back in time, as with an old disk image"),
         _ => return FromProcess::Failure(describe(error)),
     };

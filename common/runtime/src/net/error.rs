@@ -26,12 +26,12 @@ pub enum ConnectError {
     #[error("{address} cannot be reached ({source}): check the network between the two machines")]
     Unreachable { address: String, source: io::Error },
     #[error(
-        "the join token belongs to another cluster than {0}: use a token of that cluster \
+        "the join token belongs to a different cluster than {0}: use a token of that cluster \
          (`skep join-token worker` on one of its managers), or the address of the token's cluster"
     )]
     OtherToken(String),
     #[error(
-        "{0} belongs to another cluster than this node, or has new keys. If this node was off \
+        "{0} belongs to a different cluster than this node, or has new keys. If this node was off \
          while stolen keys were replaced, run `skep rejoin --manager-token TOKEN MANAGER` on it. \
          Otherwise correct the address, or run `skep leave --force` on the node that is in the \
          wrong cluster, and join again"
@@ -51,7 +51,7 @@ pub enum ConnectError {
          cluster; otherwise run `skep leave --force` on this node and join again"
     )]
     CertificateRejected { address: String, alert: String },
-    #[error("another program than skep listens on {address} ({detail}): check the port")]
+    #[error("a program other than skep listens on {address} ({detail}): check the port")]
     NotSkep { address: String, detail: String },
     #[error(
         "{address} closed the connection at once ({source}): check that skep listens there; it may \

@@ -112,7 +112,7 @@ async fn only_members_of_the_same_cluster_can_connect() {
             "OtherNode",
         ),
         (
-            "another cluster",
+            "a different cluster",
             foreign_manager(),
             Some(worker()),
             Expect::Manager,

@@ -45,7 +45,7 @@ pub fn next_step(
 
     let request = match &takeover.step {
         TakeoverStep::Preparing if stacks::services(state, stack).is_empty() => {
-            return Some(give_back("a user has removed the stack".to_owned()));
+            return Some(give_back("a user removed the stack".to_owned()));
         }
         TakeoverStep::Preparing => NodeRequest::GetImages(tasks_for_node(state, stack, takeover)),
         TakeoverStep::Stopping => NodeRequest::StopContainers,

@@ -151,7 +151,7 @@ fn warning(before: &State, failure: &NodeForecast, effect: &Effect) -> Option<St
     let node = &failure.node;
     let cause = cause.text();
     Some(format!(
-        "after this change, {subject} stays down if {node} fails: {cause}"
+        "after this change, {subject} stays down if {node} fails, because {cause}"
     ))
 }
 

@@ -116,7 +116,7 @@ pub fn start(state: &State) -> Answer<Change> {
 pub fn check_may_reuse_repository(state: &State) -> Answer<()> {
     if state.backups().has_had_theft() {
         return conflict(
-            "this repository has backups already, so a thief may have its key: choose an empty \
+            "this repository already has backups, so a thief may have its key: choose an empty \
              folder or bucket",
         );
     }
@@ -297,8 +297,11 @@ pub(super) fn restore_lost_volumes(state: &State, ids: &mut IdGen) -> (Vec<Chang
         summary.push(format!("In no backup: {}.", list(&not_saved)));
     }
 
-    summary.push("Mount all USB disks first, or their data is restored to the cards.".to_owned());
-    summary.push("A node that still has a volume keeps it. Images are in no backup.".to_owned());
+    summary.push(
+        "Mount all USB disks first, or their data is restored to the system disks.".to_owned(),
+    );
+    summary
+        .push("A node that still has a volume keeps it. Backups don't include images.".to_owned());
     (changes, summary)
 }
 

@@ -14,7 +14,7 @@ pub fn add(state: &State, floating: FloatingAddress) -> Answer<Change> {
     let address = floating.address;
     match state.floating_address(address) {
         Some(existing) if existing == floating => {
-            return conflict(format!("{address} is a floating address already"));
+            return conflict(format!("{address} is already a floating IP"));
         }
         Some(_) => return Ok(Change::AddFloatingAddress(floating)),
         None => {}
@@ -22,7 +22,7 @@ pub fn add(state: &State, floating: FloatingAddress) -> Answer<Change> {
 
     if state.floating_addresses().count() >= ADDRESSES_MAX {
         return conflict(format!(
-            "a cluster can have {ADDRESSES_MAX} floating addresses at most"
+            "a cluster can have at most {ADDRESSES_MAX} floating IPs"
         ));
     }
 

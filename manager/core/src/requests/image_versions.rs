@@ -209,12 +209,12 @@ impl ImageVersion {
             (true, Some(image)) if is_synonym(&image) => None,
             (true, Some(image)) => return (image, None),
             (true, None) if on_nodes.digest().is_none() => failure.map(|reason| {
-                format!("{given} gets no digest, so nodes may run different versions: {reason}")
+                format!("{given} gets no digest, so nodes may run different versions\n  {reason}")
             }),
             (true, None) => failure.map(|reason| {
                 format!(
-                    "{given}: using the version on the nodes, although the registry may have a \
-                     newer one: {reason}"
+                    "using the version of {given} that's on the nodes, although the registry may \
+                     have a newer one\n  {reason}"
                 )
             }),
             (false, Some(_)) => Some(format!(

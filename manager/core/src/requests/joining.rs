@@ -34,16 +34,16 @@ pub fn admit(state: &State, joiner: &Node, chosen: Option<&Name>) -> Answer<(Nam
         && dead.status.state.is_down()
     {
         return conflict(format!(
-            "the node {wanted} is down. If this machine replaces it, as with a new card, run `skep \
+            "the node {wanted} is down. If this machine replaces it, for example with a new disk, run `skep \
              rejoin --manager-token TOKEN MANAGER` on it, which keeps its role, labels and \
-             volumes. If it is a further node, choose another name with --name"
+             volumes. If it's an additional node, choose another name with --name"
         ));
     }
 
     let name = match chosen {
         Some(name) if is_taken(name.as_str()) => {
             return conflict(format!(
-                "a node named {name} exists already: choose another name with --name, or remove \
+                "a node named {name} already exists: choose another name with --name, or remove \
                  that one with `skep node rm {name}`"
             ));
         }
@@ -317,6 +317,6 @@ mod tests {
         let taken = "pi".parse().expect("a name");
         let refused =
             admit(&state, &machine(9, 9, "x"), Some(&taken)).expect_err("the name is taken");
-        assert!(refused.to_string().contains("exists already"), "{refused}");
+        assert!(refused.to_string().contains("already exists"), "{refused}");
     }
 }

@@ -80,8 +80,8 @@ pub fn drain_with_volumes(draft: &Draft<'_>, given: &str, ids: &mut IdGen) -> An
             return match first_refusal {
                 Some(refusal) => conflict(format!("no node can take {volume}: {refusal}")),
                 None => conflict(format!(
-                    "no node can take {volume}: it needs an active node with the same kind of \
-                     processor, which matches the constraints of its services"
+                    "no node can take {volume}: it needs an active node with the same CPU \
+                     architecture, which matches the constraints of its services"
                 )),
             };
         };
@@ -142,7 +142,7 @@ pub fn cancel(state: &State, given: &str) -> Answer<Vec<Change>> {
              inspect {name}`)"
         ));
     }
-    Ok(vec![operation.abort("a user has cancelled it")])
+    Ok(vec![operation.abort("a user cancelled it")])
 }
 
 /// Makes a standby the primary: the one on `node`, or else the newest one.
@@ -418,7 +418,7 @@ fn propose_move(
         .is_some_and(|it| group.has_other_processor(state, it))
     {
         risks.push(format!(
-            "{} has another kind of processor than {}, and some databases, such as PostgreSQL, \
+            "{} has a different CPU architecture than {}, and some databases, such as PostgreSQL, \
              cannot read their files there",
             node_name(state, target),
             node_name(state, group.primary),
@@ -539,7 +539,7 @@ fn failover_risks(
     risks
 }
 
-/// Returns a risk for each task that nothing stops on a primary that is down.
+/// Returns the risks of tasks that nothing stops on a primary that is down.
 pub(super) fn unleased_writer_risks(
     draft: &Draft<'_>,
     group: &VolumeGroup,
@@ -550,21 +550,14 @@ pub(super) fn unleased_writer_risks(
 
     let tasks = volume_groups::tasks_using(state, group.primary, volumes);
     let risk = |task: &Arc<Task>| {
-        if state.confirmed_lease(task).is_some() {
-            return format!(
-                "if {primary} is only cut off, {} still runs there with the old data until its lease \
-                 ends: switch it off first, or wait for the automatic failover",
-                slot_name(state, task)
-            );
-        }
-
-        format!(
-            "if {primary} is only cut off, {} still runs there with the old data until the node is \
-             back: switch it off first. It also starts again if {primary} boots and reaches \
-             neither a leader nor the new primary",
-            slot_name(state, task)
-        )
+        let limit = if state.confirmed_lease(task).is_some() {
+            "their lease ends. Turn it off first, or wait for the automatic failover"
+        } else {
+            "it's back. Turn it off first. They also restart if it boots and reaches neither a \
+             leader nor the new primary"
+        };
+        format!("if {primary} is only cut off, its tasks keep using the old data until {limit}")
     };
     let unleased = tasks.filter(|it| failover::may_outlast_failover(draft, it, group.primary));
-    unleased.map(risk).collect()
+    Vec::from_iter(BTreeSet::from_iter(unleased.map(risk)))
 }

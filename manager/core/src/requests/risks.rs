@@ -67,7 +67,7 @@ pub enum Risk {
     },
     #[error("this does not use {copy}: `{command}` does")]
     CopyNotUsed { copy: String, command: String },
-    #[error("this gives up {what} on {node}, which may have data that is nowhere else")]
+    #[error("this gives up {what} on {node}, which may have data that exists nowhere else")]
     DataGivenUp { what: String, node: String },
     #[error(
         "the update of {service} has failed, and a start would use that version: first deploy one \

@@ -207,7 +207,7 @@ fn rollback_target(service: &Service, to: Option<u32>) -> Answer<&PreviousVersio
     let history = &service.history;
     let found = match to {
         Some(number) if number == service.number => {
-            return conflict(format!("{name} is at version {number} already"));
+            return conflict(format!("{name} is already at version {number}"));
         }
         Some(number) => history.iter().find(|it| it.number == number),
         None => history.iter().rfind(|it| !is_excluded(service, it)),

@@ -106,7 +106,7 @@ pub fn remove(draft: &Draft<'_>, given: &str) -> Answer<Proposal> {
 
     let mut risk = format!("this deletes {}", found.describe(state));
     if !is_contained_in_live_data(draft, found) {
-        risk += ", which may have data that is nowhere else";
+        risk += ", which may have data that exists nowhere else";
     }
     if state.is_from_last_upgrade(&PointCopy::Snapshot(found.id())) {
         risk += ". Without it, `skep stack rollback --with-data` can't undo the last upgrade";

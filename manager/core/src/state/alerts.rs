@@ -175,7 +175,7 @@ impl Alerts {
             // The first message has said for how long, which is outdated.
             format!("node {subject} is no longer down")
         } else {
-            format!("this is over: {}", alert.summary)
+            format!("resolved: {}", alert.summary)
         };
 
         let message = Message {

@@ -75,7 +75,7 @@ pub struct PendingRollout {
 pub enum StopReason {
     #[error("the deployment was cancelled")]
     Cancelled,
-    #[error("a user has removed the job of the migration")]
+    #[error("a user removed the migration's job")]
     JobRemoved,
     /// The text is the status of the job.
     #[error("{0}")]

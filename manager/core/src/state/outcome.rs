@@ -101,7 +101,7 @@ pub enum Conflict {
     InvitationInvalid,
     #[error("the cluster already exists")]
     ClusterExists,
-    #[error("a rotation of the CA is in progress already")]
+    #[error("a rotation of the CA is already in progress")]
     CaRotationInProgress,
     #[error("{0} replicas are too many")]
     TooManyReplicas(u32),

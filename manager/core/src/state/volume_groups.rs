@@ -223,7 +223,7 @@ impl VolumeGroup {
         state.tasks_on(node).filter(|it| it.is_live()).any(writes)
     }
 
-    /// Whether the node has another kind of processor than the primary. The files of a database
+    /// Whether the node has a different CPU architecture than the primary. The files of a database
     /// such as PostgreSQL differ between those.
     pub(crate) fn has_other_processor(&self, state: &State, node: &Node) -> bool {
         let primary = state.node(self.primary);

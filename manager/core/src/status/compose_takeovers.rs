@@ -32,7 +32,7 @@ pub(crate) fn start(view: ClusterView<'_>, stack: &Name, takeover: &ComposeTakeo
             return waiting("waiting for the migration");
         }
         Some(DeploymentStep::Stopped(reason)) => return failed(reason),
-        None => return failed("a user has removed the stack"),
+        None => return failed("a user removed the stack"),
     };
     let services = stacks::services(state, stack);
 

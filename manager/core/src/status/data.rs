@@ -81,7 +81,7 @@ pub(super) fn fail_over(
         let standby = choose_standby(draft, group, volume, None).ok()?;
         let node = standby.standby.node;
 
-        let mut purpose = "use the standby, which lacks the last changes".to_owned();
+        let mut purpose = "use the standby, which lacks the latest changes".to_owned();
         if let Err(cause) = target::check_can_run(draft, group, node)
             && !cause.is_temporary()
         {
@@ -226,7 +226,7 @@ fn of_failed_primary(
         let is_missing =
             |it| view.reported.volume_failure(group.primary, it) == Some(DiskFailure::Missing);
         let may_be_unmounted = state.is_up(group.primary) && group.volumes.iter().any(is_missing);
-        let hint = "if its disk is only not mounted, mount it instead, which loses nothing";
+        let hint = "if its disk just isn't mounted, mount it instead, and nothing is lost";
 
         return Some(Problem {
             caused_by,
@@ -321,7 +321,7 @@ pub(super) fn of_diverged_standby(view: ClusterView<'_>, group: &VolumeGroup) ->
     if usable_standby(view, group, name) == Some(node) {
         let command = format!("skep volume failover {}", quoted(name));
         problem.remedies.push(remedy(
-            "use the standby, which lacks the last changes on the primary",
+            "use the standby, which lacks the latest changes on the primary",
             command,
         ));
     }
@@ -367,7 +367,7 @@ fn of_lost_writes(view: ClusterView<'_>, group: &VolumeGroup) -> Option<Problem>
         volumes.find_map(|it| Some((it, view.state.volume(it)?.lost_writes.as_ref()?)))?;
 
     let mut summary = format!(
-        "{name} has failed over at {}, without anything that {} has written after {}",
+        "{name} failed over at {}, and lost what {} wrote after {}",
         rfc3339(lost.failed_over_at),
         lost.former_primary,
         lost.after.map_or("the last sync".to_owned(), rfc3339),

@@ -75,9 +75,11 @@ pub(super) fn problem(view: ClusterView<'_>) -> Option<Problem> {
     };
 
     let first = view.state.node_named(names.first()?)?;
-    let summary = format!("the network may have failed: skep {action} (a drain does it now)");
+    let summary = "the network may have failed";
+    let reason = format!("skep {action}. To skip the wait, drain the node");
     let command = format!("skep node update --availability drain {}", first.name);
     Some(Problem {
+        reason: Some(reason),
         caused_by: causes::node_down(view.state, first.id),
         ..Problem::new(
             ProblemKind::FailoverDelayed,

@@ -126,23 +126,17 @@ fn of_quorum(state: &State, quorum: Quorum) -> Option<Problem> {
     let list = "skep node ls --filter role=manager";
 
     if reachable < needed || !has_leader {
-        let text = format!("no leader: changes and failover need {needed} of {voters} managers");
-        if reachable >= needed {
-            return Some(Problem::new(
-                ProblemKind::Quorum,
-                Subject::Cluster,
-                text,
-                list,
-            ));
-        }
+        let need = format!("deployments and failovers need {needed} of the {voters} managers");
+        let (reason, command) = if reachable >= needed {
+            (need, list)
+        } else {
+            let advice = "Start the others. If they are gone for good, continue without them";
+            (format!("{need}. {advice}"), "skep recover")
+        };
 
-        let text = format!("{text}. Start the others, or go on without them if they are lost");
-        return Some(Problem::new(
-            ProblemKind::Quorum,
-            Subject::Cluster,
-            text,
-            "skep recover",
-        ));
+        let text = "the cluster has no leader";
+        let problem = Problem::new(ProblemKind::Quorum, Subject::Cluster, text, command);
+        return Some(problem.because(reason));
     }
 
     // Two boards cannot do better than two managers.
@@ -184,11 +178,11 @@ pub(super) fn of_old_state(view: ClusterView<'_>) -> Option<Problem> {
     let witness = nodes.find(|it| view.reported.is_ahead_of_leader(it.id, view.now.at))?;
 
     let summary = format!(
-        "the leader lacks changes that node {} has seen, as on an old image of a card",
+        "the leader lacks changes that node {} has seen, as if from an old disk image",
         witness.name
     );
     let advice = "its own tasks may run with old data. Start the other managers, or use a newer \
-                  card or backup";
+                  disk or backup";
     let recover = remedy(
         "give up those changes instead, and then see `skep status` for volumes with newer data",
         "skep recover".to_owned(),
@@ -269,8 +263,8 @@ fn why_down(view: ClusterView<'_>, node: &Node, reason: &DownReason) -> String {
     if let Some(SessionRefusal::OldCertificate(address)) = refusal {
         let program = node.kind.program();
         return format!(
-            "{address} connects with its replaced certificate, as from an old card: if that is \
-             your board, run `{program} rejoin --manager-token TOKEN MANAGER` there"
+            "{address} connects with a certificate that was replaced, as from an old SD card. If \
+             that is your node, run `{program} rejoin --manager-token TOKEN MANAGER` there"
         );
     }
     if view.reported.is_ahead_of_leader(node.id, view.now.at) {
@@ -304,10 +298,10 @@ fn of_split(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
     }
 
     let name = &node.name;
-    let summary = format!("the cluster has split in two: node {name} continues it by itself");
+    let summary = format!("the cluster has split in two, and node {name} runs on its own");
     let advice = "both parts run the services, and what they write is not merged. Save the data \
-                  that you need from both. Then restart skep on the node that has taken over \
-                  first: it becomes a worker of the other";
+                  that you need from both. Then restart skep on the node that took over \
+                  first, which makes it a worker of the other";
     let command = format!("ssh -t {name} sudo skep volume ls");
     Some(node_problem(ProblemKind::SplitBrain, name, summary, command).because(advice.to_owned()))
 }
@@ -319,10 +313,10 @@ fn of_clone(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
     let accepted = node.address.ip();
     let name = &node.name;
 
-    let summary = format!("two machines have the card of node {name}: {accepted} and {refused}");
+    let summary = format!("two machines claim to be node {name}: {accepted} and {refused}");
     let advice = format!(
-        "skep uses {accepted}, but may take the other one after a blackout: switch the clone off, \
-         and if {refused} is the original, restart skep there"
+        "skep uses {accepted}, but may take the other one after a power outage. Turn the clone \
+         off. If {refused} is the original, restart skep there"
     );
     let command = format!("skep node inspect --pretty {name}");
     Some(node_problem(ProblemKind::NodeCloned, name, summary, command).because(advice))
@@ -355,17 +349,14 @@ fn of_availability(view: ClusterView<'_>, node: &Node) -> Option<Problem> {
             author => format!(", set by {author} {age} ago"),
         }
     });
-    let text = format!("node {name} gets no new tasks: its availability is {availability}{since}");
+    let text = format!("node {name} gets no new tasks");
+    let reason = format!("its availability is {availability}{since}");
     let action = RemedyAction::ActivateNode {
         node: name.to_string(),
     };
     let remedy = action.remedy(format!("let {name} run tasks"));
-    Some(Problem::with_remedy(
-        ProblemKind::NodeWarning,
-        Subject::Node(name.clone()),
-        text,
-        remedy,
-    ))
+    let subject = Subject::Node(name.clone());
+    Some(Problem::with_remedy(ProblemKind::NodeWarning, subject, text, remedy).because(reason))
 }
 
 fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
@@ -375,7 +366,7 @@ fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
     if is_disk_almost_full(free, total) {
         let free = display_bytes(free);
         let total = display_bytes(total);
-        let text = format!("the disk of node {name} is almost full: {free} of {total} are free");
+        let text = format!("the disk of node {name} is almost full ({free} of {total} free)");
         let remedy = RemedyAction::PruneImages.remedy("remove unused images");
         problems.push(Problem::with_remedy(
             ProblemKind::DiskFull,
@@ -394,13 +385,13 @@ fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
     {
         add(
             ProblemKind::TooHot,
-            format!("node {name} is too hot: {celsius} °C"),
+            format!("node {name} is too hot ({celsius} °C)"),
             "skep top",
         );
     }
 
     if load.is_under_voltage {
-        let text = format!("the voltage of node {name} is too low: check its power supply");
+        let text = format!("the power supply of node {name} is too weak");
         add(
             ProblemKind::UnderVoltage,
             text,
@@ -410,7 +401,8 @@ fn of_load(name: &Name, load: NodeLoad) -> Vec<Problem> {
 
     let days = (load.certificate_seconds_left / 86_400).max(0);
     if days < CERTIFICATE_DAYS_MIN {
-        let text = format!("node {name} has not renewed its certificate: {days} days are left");
+        let text =
+            format!("node {name} hasn't renewed its certificate, which expires in {days} days");
         let command = format!("ssh {name} journalctl -u 'skep*' --grep certificate");
         add(ProblemKind::Certificate, text, &command);
     }
@@ -522,7 +514,7 @@ fn of_global_constraints(state: &State, service: &Service) -> Option<Problem> {
     }
 
     let name = &spec.name;
-    let summary = format!("service {name} runs nowhere: no node matches its constraints");
+    let summary = format!("service {name} runs nowhere, because no node matches its constraints");
     let command = format!("skep service inspect --pretty {name}");
     Some(Problem::new(
         ProblemKind::NoRoom,

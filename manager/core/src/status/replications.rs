@@ -347,8 +347,8 @@ fn of_standbys(
     faults.sort_by_key(|it| it.severity);
     faults.pop().or_else(|| {
         let summary = format!(
-            "{name} has {} of {wanted} standbys: each needs another active node with the same kind \
-             of processor, which matches the constraints of its services",
+            "{name} has {} of {wanted} standbys: each needs another active node with the same CPU \
+             architecture, which matches the constraints of its services",
             standbys.len()
         );
         // A node that is down cannot get a standby.
@@ -531,7 +531,7 @@ fn of_fencing(
 
     let state = view.state;
     if !leases::has_enough_managers(state) {
-        let summary = format!("{name} fails over only by command");
+        let summary = format!("{name} only fails over manually");
         return Some(Problem {
             caused_by: Some(FEW_MANAGERS),
             ..group_problem(ProblemKind::Standby, group, summary)

@@ -313,7 +313,7 @@ fn progress(
 fn progress_of_stop(view: ClusterView<'_>, service: &Service, goal: Goal) -> Progress {
     if let Goal::Revision { .. } = goal {
         return Progress::Failed {
-            reason: "another command has stopped it".to_owned(),
+            reason: "another command stopped it".to_owned(),
             exit_code: None,
         };
     }
@@ -335,9 +335,7 @@ fn current_activity(
     desired: usize,
 ) -> String {
     if let Some(task) = slots.awaited(view) {
-        let task = task_view(view, task);
-        let colon = if task.remark.is_empty() { "" } else { ": " };
-        return format!("{}{colon}{}", task.summary(), task.remark);
+        return task_view(view, task).summary();
     }
 
     if let Some(task) = slots.stopping.first() {

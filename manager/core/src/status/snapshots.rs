@@ -77,7 +77,7 @@ pub(super) fn of_old_data(view: ClusterView<'_>, group: &VolumeGroup) -> Option<
     if view.with_draft(|draft| can_restore(draft, newest.id, name)) {
         let command = format!("skep snapshot restore {} {}", quoted(name), newest.id);
         problem.remedies.push(remedy(
-            "restore that snapshot, which lacks the last changes to the current data",
+            "restore that snapshot, which lacks the latest changes to the current data",
             command,
         ));
     }

@@ -134,7 +134,7 @@ fn with_back_off(view: ClusterView<'_>, task: &Task, remark: String) -> String {
         &remark
     };
 
-    format!("crash loop, no restart for {wait} s: {cause}")
+    format!("{cause}; crash loop, next restart in {wait} s")
 }
 
 /// Whether the task and an earlier one of its slot have ended soon, and without an error. Docker
@@ -210,19 +210,13 @@ fn remark(view: ClusterView<'_>, task: &Task, observed: &Observation) -> String 
 /// Returns why the task cannot move to another node, or which of its settings have no effect on its
 /// node.
 fn remark_of_live(view: ClusterView<'_>, task: &Task, spec: &TaskSpec, node: &Node) -> String {
-    if let NodeState::Down(reason) = &node.status.state
-        && let Some(volume) = primaries::pinning_volume(view.state, task, node.id)
-    {
-        return format!(
-            "waits for its node, which holds its {}: {reason}",
-            volume.describe()
-        );
-    }
-
-    if let NodeState::Down(reason) = &node.status.state
-        && let Some(delay) = failover::of_task(view, task, node)
-    {
-        return format!("{delay}: {reason}");
+    if node.status.state.is_down() {
+        if let Some(volume) = primaries::pinning_volume(view.state, task, node.id) {
+            return format!("waits for its node, which holds its {}", volume.describe());
+        }
+        if let Some(delay) = failover::of_task(view, task, node) {
+            return delay;
+        }
     }
 
     let limits = spec.limits;

@@ -128,7 +128,7 @@ fn location(
         place += &format!("; {remark}");
     }
     if asks_for_automatic_failover(state, service, volume) && !leases::has_enough_managers(state) {
-        place += "; with fewer than three managers, it fails over only by command";
+        place += "; with fewer than three managers, it only fails over manually";
     }
     if let Some(snapshot) = state.backups().snapshots_of(name).next() {
         place += &format!("; last backup {}", rfc3339(snapshot.time));

@@ -42,7 +42,7 @@ fn problem_of_killed_duplicate(view: ClusterView<'_>, node: &Node, task: &Task) 
         "skep killed a second {} that `docker compose up` started on {}",
         spec.name, node.name
     );
-    let reason = "two instances would corrupt the data, so use `skep stack deploy` instead";
+    let reason = "two instances would corrupt the data, so use `skep up` instead";
     let command = format!("ssh -t {} sudo docker compose -p {stack} down", node.name);
 
     let subject = Subject::Service(spec.name.clone());

@@ -166,7 +166,7 @@ fn sizes_and_names_are_checked() {
         ("a", secret(SECRET_BYTES_MAX), ""),
         ("e", secret(SECRET_BYTES_MAX + 1), "500KiB at most"),
         ("f", secret(0), "is empty"),
-        ("a", secret(1), "a secret named a exists already"),
+        ("a", secret(1), "a secret named a already exists"),
     ];
     for (name, content, expected) in cases {
         match world.create(name, content).map_err(|it| it.to_string()) {

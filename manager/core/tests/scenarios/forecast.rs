@@ -46,11 +46,11 @@ fn each_service_that_stays_down_has_its_cause() {
          settle
          forecast a",
         expect![[r#"
-            big stays down: no suitable node: 1 down, 2 lacking memory (need 1.46GiB, best has 1GiB)
-            db stays down: volume data is only there
-            fixed stays down: no other node is suitable for it
-            zigbee stays down: device /dev/ttyUSB0 is only there
-            web stays down: it needs db
+            big stays down, because its replacement can't start (no suitable node: 1 down, 2 lacking memory (need 1.46GiB, best has 1GiB))
+            db stays down, because volume data has no copy on another node
+            fixed stays down, because no other node is suitable for it
+            zigbee stays down, because device /dev/ttyUSB0 has no copy on another node
+            web stays down, because it needs db
             skep service inspect --pretty big
             skep add USER@HOST
             skep volume update --failover auto data
@@ -71,9 +71,9 @@ fn a_failover_that_is_due_needs_the_remaining_nodes() {
          down a
          forecast",
         expect![[r#"
-            b: db stays down: volume data cannot fail over, because its primary is down already, and the failover needs this node
+            b: db stays down, because volume data can't fail over (its primary is down already, and the failover needs this node)
             b: nothing can be deployed or moved until it is back
-            c: db stays down: volume data cannot fail over, because its primary is down already, and the failover needs this node
+            c: db stays down, because volume data can't fail over (its primary is down already, and the failover needs this node)
             c: nothing can be deployed or moved until it is back
         "#]],
     );
@@ -90,7 +90,7 @@ fn only_an_automatic_failover_brings_data_back() {
          plan
          forecast a",
         expect![[r#"
-            db stays down: volume data fails over only by command
+            db stays down, because volume data only fails over manually
             skep volume update --failover auto data
         "#]],
     );
@@ -123,7 +123,7 @@ fn only_an_automatic_failover_brings_data_back() {
          b cut-off
          forecast a",
         expect![[r#"
-            db stays down: volume data cannot fail over, because its last sync has failed
+            db stays down, because volume data can't fail over (its last sync has failed)
             skep volume inspect data
         "#]],
     );
@@ -143,7 +143,7 @@ fn other_programs_on_the_next_node_can_be_in_the_way() {
          b docker-run data
          forecast a",
         expect![[r#"
-            db stays down: volume data cannot fail over, because b runs the container other, which writes to its own data in the place of volume data
+            db stays down, because volume data can't fail over (b runs the container other, which writes to its own data in the place of volume data)
             skep volume inspect data
         "#]],
     );
@@ -163,7 +163,7 @@ fn a_task_needs_the_files_that_it_reads_but_not_its_scratch_space() {
     with_three_managers(
         &format!("{web}\n forecast a"),
         expect![[r#"
-            web stays down: bind mount /srv/site is only there
+            web stays down, because bind mount /srv/site has no copy on another node
         "#]],
     );
     with_three_managers(
@@ -184,9 +184,9 @@ fn without_a_quorum_nothing_moves_and_leases_end() {
          settle
          forecast",
         expect![[r#"
-            a: once stays down: there is no leader to move it
+            a: once stays down, because there is no leader to move it
             a: nothing can be deployed or moved until you run `skep recover`
-            b: once stays down: it must not run twice, and so stops without a leader
+            b: once stays down, because it must not run twice, and so stops without a leader
             b: nothing can be deployed or moved until you run `skep recover`
         "#]],
     );
@@ -198,7 +198,7 @@ fn without_a_quorum_nothing_moves_and_leases_end() {
          settle
          forecast a",
         expect![[r#"
-            web stays down: there is no leader to move it
+            web stays down, because there is no leader to move it
             skep node promote b c
         "#]],
     );
@@ -215,8 +215,8 @@ fn a_site_needs_the_service_that_checks_its_logins() {
          settle
          forecast a",
         expect![[r#"
-            web.example (sso) stays down: volume users is only there
-            private.example (web) stays down: it needs sso
+            web.example (sso) stays down, because volume users has no copy on another node
+            private.example (web) stays down, because it needs sso
             skep volume update --failover auto users
             skep address add ADDRESS
         "#]],
@@ -230,7 +230,7 @@ fn no_standby_is_advised_against_a_constraint() {
          settle
          forecast a",
         expect![[r#"
-            db stays down: volume data is only there
+            db stays down, because volume data has no copy on another node
             skep service inspect --pretty db
             skep add USER@HOST
         "#]],
@@ -297,7 +297,7 @@ fn a_change_warns_only_if_more_stays_down() {
          drain c
          forecast drain b",
         expect![[r#"
-            after this change, db stays down if a fails: volume data cannot fail over, because b is draining
+            after this change, db stays down if a fails, because volume data can't fail over (b is draining)
         "#]],
     );
     with_three_managers(
@@ -311,7 +311,7 @@ fn a_change_warns_only_if_more_stays_down() {
          settle
          forecast update web constraint=node.hostname==c",
         expect![[r#"
-            after this change, web stays down if c fails: no other node is suitable for it
+            after this change, web stays down if c fails, because no other node is suitable for it
         "#]],
     );
     with_three_managers(
@@ -326,7 +326,7 @@ fn an_image_must_be_on_another_node() {
     with_three_managers(
         &format!("{built}\n forecast a"),
         expect![[r#"
-            built stays down: no other suitable node can get its image
+            built stays down, because no other suitable node can get its image
             skep image ls
         "#]],
     );

@@ -191,7 +191,7 @@ fn invalid_networks_are_rejected_with_the_reason() {
         spec
     };
     let cases: [(NetworkSpec, &str); 13] = [
-        (network("back", &[]), "a network named back exists already"),
+        (network("back", &[]), "a network named back already exists"),
         (
             network("host", &[]),
             "every engine has its own network `host`",

@@ -500,7 +500,7 @@ fn removing_a_node_names_its_copy_of_a_volume_without_a_primary() {
             db.1 removed
             service db dropped
             --
-            asks: this gives up the copies of bind mount /srv/db on a, which may have data that is nowhere else
+            asks: this gives up the copies of bind mount /srv/db on a, which may have data that exists nowhere else
         "#]],
     );
 }

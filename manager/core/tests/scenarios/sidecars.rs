@@ -22,8 +22,8 @@ fn a_sidecar_follows_the_owner_of_its_network() {
             app.1 waits: no suitable node: 2 without a running task of vpn, whose network it uses
             vpn.1 on a new
             --
-            0 of 1, progressing: app.1: pending: no suitable node: 2 without a running task of vpn, whose network it uses
-              app.1: pending (no suitable node: 2 without a running task of vpn, whose network it uses)
+            0 of 1, progressing: app.1 is pending (no suitable node: 2 without a running task of vpn, whose network it uses)
+              app.1 is pending (no suitable node: 2 without a running task of vpn, whose network it uses)
             --
             app.1 waits: no suitable node: 2 without a running task of vpn, whose network it uses
             --
@@ -48,7 +48,7 @@ fn a_sidecar_follows_the_owner_of_its_network() {
             --
             --
             1 of 1, progressing: the tasks have just started
-              app.1: running on b ()
+              app.1 is running on b
         "#]],
     );
 }
@@ -89,7 +89,7 @@ fn a_sidecar_is_replaced_with_the_task_whose_network_it_has() {
             next plan in 4996 ms
             --
             1 of 1, progressing: the tasks have just started
-              app.1: running on a ()
+              app.1 is running on a
         "#]],
     );
 }
@@ -127,10 +127,10 @@ fn the_owner_goes_where_its_sidecars_can_run() {
             --
             --
             1 of 1, progressing: the tasks have just started
-              torrents.1: running on b ()
+              torrents.1 is running on b
             --
             1 of 1, progressing: the tasks have just started
-              probe.1: running on c ()
+              probe.1 is running on c
         "#]],
     );
 }
@@ -180,7 +180,7 @@ fn data_that_a_sidecar_shares_is_put_where_its_owner_can_run() {
             --
             --
             1 of 1, progressing: the tasks have just started
-              torrents.1: running on b ()
+              torrents.1 is running on b
         "#]],
     );
 }

@@ -36,22 +36,22 @@ fn a_service_converges_when_its_tasks_have_run_for_a_second() {
          status web",
         expect![[r#"
             0 of 2, progressing: the number of tasks is changing
-            0 of 2, progressing: web.1: assigned on a
-              web.1: assigned on a ()
-              web.2: pending (no suitable node: 1 lacking memory (need 600MiB, best has 424MiB))
-            1 of 2, progressing: web.2: pending: no suitable node: 1 lacking memory (need 600MiB, best has 424MiB)
-              web.1: running on a ()
-              web.2: pending (no suitable node: 1 lacking memory (need 600MiB, best has 424MiB))
+            0 of 2, progressing: web.1 is assigned on a
+              web.1 is assigned on a
+              web.2 is pending (no suitable node: 1 lacking memory (need 600MiB, best has 424MiB))
+            1 of 2, progressing: web.2 is pending (no suitable node: 1 lacking memory (need 600MiB, best has 424MiB))
+              web.1 is running on a
+              web.2 is pending (no suitable node: 1 lacking memory (need 600MiB, best has 424MiB))
             2 of 2, progressing: the tasks have just started
-              web.1: running on a ()
-              web.2: running on b ()
+              web.1 is running on a
+              web.2 is running on b
             2 of 2, converged
-              web.1: running on a ()
-              web.2: running on b ()
+              web.1 is running on a
+              web.2 is running on b
             1 of 1, 1 stopping, progressing: web.1 is stopping on a
-              web.2: running on b ()
+              web.2 is running on b
             1 of 1, converged
-              web.2: running on b ()
+              web.2 is running on b
         "#]],
     );
 }
@@ -73,10 +73,10 @@ fn a_service_has_failed_if_its_tasks_are_not_restarted() {
          plan
          status web",
         expect![[r#"
-            0 of 1, progressing: web.1: failed on a: exited with code 1
-              web.1: failed on a (exited with code 1)
+            0 of 1, progressing: web.1 failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
             0 of 1, failed: web.1 failed and is not restarted: exited with code 1
-              web.1: failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
         "#]],
     );
 }
@@ -97,9 +97,9 @@ fn completed_tasks_count_unless_they_are_restarted() {
          status forever",
         expect![[r#"
             1 of 1, converged
-              once.1: complete on a ()
-            0 of 1, progressing: forever.1: complete on a
-              forever.1: complete on a ()
+              once.1 completed on a
+            0 of 1, progressing: forever.1 completed on a
+              forever.1 completed on a
         "#]],
     );
 }
@@ -116,10 +116,10 @@ fn a_missing_image_is_not_a_failure_of_the_service() {
          plan
          status web",
         expect![[r#"
-            0 of 1, progressing: web.1: rejected on a: No such image: web:1
-              web.1: rejected on a (No such image: web:1)
-            0 of 1, progressing: web.1: assigned on b
-              web.1: assigned on b ()
+            0 of 1, progressing: web.1 was rejected on a (No such image: web:1)
+              web.1 was rejected on a (No such image: web:1)
+            0 of 1, progressing: web.1 is assigned on b
+              web.1 is assigned on b
         "#]],
     );
 }
@@ -142,16 +142,16 @@ fn a_job_returns_the_exit_code_of_its_process_and_runs_again_after_an_update() {
          update once image=web:3
          status once",
         expect![[r#"
-            0 of 1, progressing: once.1: running on a
-              once.1: running on a ()
+            0 of 1, progressing: once.1 is running on a
+              once.1 is running on a
             0 of 1, failed with exit code 1: once.1 failed and is not restarted: exited with code 1
-              once.1: failed on a (exited with code 1)
-            0 of 1, progressing: once.1: failed on a: exited with code 1
-              once.1: failed on a (exited with code 1)
+              once.1 failed on a (exited with code 1)
+            0 of 1, progressing: once.1 failed on a (exited with code 1)
+              once.1 failed on a (exited with code 1)
             1 of 1, converged
-              once.1: complete on a ()
-            0 of 1, progressing: once.1: complete on a
-              once.1: complete on a ()
+              once.1 completed on a
+            0 of 1, progressing: once.1 completed on a
+              once.1 completed on a
         "#]],
     );
 }
@@ -168,9 +168,9 @@ fn tasks_on_nodes_that_are_down_do_not_count() {
          status web",
         expect![[r#"
             1 of 1, converged
-              web.1: running on a ()
-            0 of 1, progressing: web.1: on a, which is down: waits for its node, which holds its volume data: its heartbeats stopped (noticed after 2.0 s)
-              web.1: on a, which is down (waits for its node, which holds its volume data: its heartbeats stopped (noticed after 2.0 s))
+              web.1 is running on a
+            0 of 1, progressing: web.1 is on a, which is down (waits for its node, which holds its volume data)
+              web.1 is on a, which is down (waits for its node, which holds its volume data)
         "#]],
     );
 }
@@ -213,17 +213,17 @@ fn a_failed_update_is_a_failure_of_its_command_only() {
          status web
          status web replicas",
         expect![[r#"
-            1 of 1, progressing: web.1: assigned on a
-              web.1: assigned on a ()
+            1 of 1, progressing: web.1 is assigned on a
+              web.1 is assigned on a
             web paused: 1 of 1 tasks failed: exited with code 1
             0 of 1, failed: update paused: 1 of 1 tasks failed: exited with code 1; `skep service rollback web` undoes it
-              web.1: failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
             0 of 1, failed: another command replaced version 1 of the service by version 2 (see `skep service history`)
-              web.1: failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
             0 of 1, failed: update paused: 1 of 1 tasks failed: exited with code 1; `skep service rollback web` undoes it
-              web.1: failed on a (exited with code 1)
-            0 of 1, progressing: web.1: failed on a: exited with code 1
-              web.1: failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
+            0 of 1, progressing: web.1 failed on a (exited with code 1)
+              web.1 failed on a (exited with code 1)
         "#]],
     );
 }
@@ -245,7 +245,7 @@ fn an_old_failure_does_not_hide_the_task_of_an_update() {
          status web",
         expect![[r#"
             0 of 1, 1 stopping, progressing: web.1 is stopping on a
-              web.1: ready on a ()
+              web.1 is ready on a
         "#]],
     );
 }
@@ -268,15 +268,15 @@ fn an_update_says_what_it_waits_for() {
          plan
          status web",
         expect![[r#"
-            2 of 2, progressing: web.1: assigned on a
-              web.1: assigned on a ()
-              web.2: assigned on b ()
-            1 of 2, 1 stopping, progressing: web.2: assigned on b
-              web.2: assigned on b ()
-              web.1: ready on a ()
+            2 of 2, progressing: web.1 is assigned on a
+              web.1 is assigned on a
+              web.2 is assigned on b
+            1 of 2, 1 stopping, progressing: web.2 is assigned on b
+              web.2 is assigned on b
+              web.1 is ready on a
             0 of 2, 2 stopping, progressing: web.1 is stopping on a
-              web.1: ready on a ()
-              web.2: ready on b ()
+              web.1 is ready on a
+              web.2 is ready on b
         "#]],
     );
 }
@@ -292,8 +292,8 @@ fn an_update_without_room_says_what_is_missing() {
          plan
          status web",
         expect![[r#"
-            1 of 1, progressing: web.1: pending: no suitable node: 1 lacking memory (need 2GiB, best has 1GiB)
-              web.1: pending (no suitable node: 1 lacking memory (need 2GiB, best has 1GiB))
+            1 of 1, progressing: web.1 is pending (no suitable node: 1 lacking memory (need 2GiB, best has 1GiB))
+              web.1 is pending (no suitable node: 1 lacking memory (need 2GiB, best has 1GiB))
         "#]],
     );
 }

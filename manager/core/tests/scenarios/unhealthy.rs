@@ -33,7 +33,7 @@ fn it_is_reported_until_it_recovers() {
     .assert_eq(&last_output(&format!("{unhealthy}\n health")));
     expect![[r#"
         1 of 1, converged
-          web.1: running on a ()"#]]
+          web.1 is running on a"#]]
     .assert_eq(&last_output(&format!(
         "{unhealthy}\n web.1 running\n advance 1s\n status web"
     )));
@@ -44,7 +44,7 @@ fn a_slow_migration_pauses_its_update_and_then_completes_it() {
     let migrating = stop_first_update("") + "\n web.1 unhealthy\n plan\n advance 1h\n plan";
     expect![[r#"
         0 of 1, failed: update paused: 1 of 1 tasks failed: its health check failed. The task keeps running, and the update completes if it becomes healthy; `skep logs -f web` shows what it's doing
-          web.1: running on a (its health check failed)"#]].assert_eq(&last_output(&format!("{migrating}\n status web")));
+          web.1 is running on a (its health check failed)"#]].assert_eq(&last_output(&format!("{migrating}\n status web")));
 
     let migrated = format!("{migrating}\n web.1 running\n plan");
     expect![[r#"

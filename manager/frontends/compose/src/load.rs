@@ -272,7 +272,7 @@ fn project_directory(request: &Request) -> PathBuf {
 
 fn file_context(loader: &mut Loader<'_>, request: &Request) -> Result<FileContext, Fault> {
     if request.files.is_empty() {
-        return Err(Fault::named_at(None, "no compose file given").hint("pass one with -c FILE"));
+        return Err(Fault::named_at(None, "no compose file given").hint("pass one with -f FILE"));
     }
     context_of_project(loader, request)
 }

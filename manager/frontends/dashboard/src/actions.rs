@@ -301,8 +301,8 @@ async fn test_receivers(client: &Client, names: &[String]) -> Result<Next, PageE
     let tested = client.test_receivers(names).await?;
 
     let lines = tested.iter().map(|it| match &it.failure {
-        None => format!("{} has accepted the message.", it.host),
-        Some(failure) => format!("{} has not got the message: {failure}", it.host),
+        None => format!("{} accepted the message.", it.host),
+        Some(failure) => format!("{} didn't receive the message: {failure}", it.host),
     });
     Ok(Next::Report {
         title: "Test",

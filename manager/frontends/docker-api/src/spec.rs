@@ -248,7 +248,7 @@ fn restart_policy(given: Fields<'_>, current: &RestartPolicy) -> Read<RestartPol
 }
 
 fn read_resources(given: Fields<'_>, task: &mut TaskSpec) -> Read<()> {
-    const SWAP: &str = "set `memswap_limit` or `mem_swappiness` with `skep stack deploy`";
+    const SWAP: &str = "set `memswap_limit` or `mem_swappiness` with `skep up`";
     given.refuse("SwapBytes", SWAP)?;
     given.refuse("MemorySwappiness", SWAP)?;
 

@@ -75,8 +75,8 @@ pub(crate) async fn session(
         let cause = SessionRefusal::Clone(hello.address.ip());
         leader.send(Input::SessionRefused { node, cause }).await?;
         return Err(Status::already_exists(
-            "another machine is connected as this node, so one of the two cards is a clone: \
-             switch the clone off, and restart skep on the original",
+            "another machine is connected as this node, so one of the two is a clone: turn \
+             the clone off, and restart skep on the original",
         ));
     }
 
@@ -153,7 +153,7 @@ fn check_same_history(cluster: &ClusterHandle, past: &messages::Past) -> Reply<(
 
 fn state_is_older() -> Status {
     Status::permission_denied(
-        "this manager's state is older than what the node has seen, as on an old image of a card: \
+        "this manager's state is older than what the node has seen, as if from an old disk image: \
          start the other managers, or else run `skep recover` on this one",
     )
 }

@@ -48,7 +48,10 @@ pub(super) fn after_trial<'v>(
             let summary = "no other suitable node can get its image";
             missing_replicas(name, summary, remedies::for_image())
         }
-        Some(reason) => missing_replicas(name, reason.to_string(), remedies::for_placement(name)),
+        Some(reason) => {
+            let summary = format!("its replacement can't start ({reason})");
+            missing_replicas(name, summary, remedies::for_placement(name))
+        }
         None => missing_replicas(name, NO_OTHER_NODE, remedies::for_placement(name)),
     }
 }
@@ -62,13 +65,12 @@ pub(super) fn with_data_without_leader(
     match cluster.view().with_draft(|it| copied_group(it, volume)) {
         // That command needs another manager.
         Ok(_) if cluster.managers.voters.len() > 1 => Problem {
-            summary:
-                "it has a standby, but no leader can fail it over until you run `skep recover`"
-                    .to_owned(),
+            summary: "there is no leader, until `skep recover` brings it back from its standby"
+                .to_owned(),
             ..no_leader(&service.spec.name)
         },
         Ok(_) => no_leader(&service.spec.name),
-        Err(uncopied) => with_remedies(cluster, service, only_there(&uncopied)),
+        Err(uncopied) => with_remedies(cluster, service, without_copy(&uncopied)),
     }
 }
 
@@ -143,14 +145,14 @@ fn missing_replicas(service: &Name, summary: impl Into<String>, remedies: Vec<Re
 fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> Problem {
     let group = match copied_group(draft, volume) {
         Ok(group) => group,
-        Err(uncopied) => return only_there(&uncopied),
+        Err(uncopied) => return without_copy(&uncopied),
     };
     let policy = group.standby_policy(draft.state).map(|(it, _)| it);
     let Some(policy) = policy.filter(|it| it.is_automatic()) else {
         return about_volume(
             ProblemKind::FailoverPossible,
             volume,
-            "fails over only by command",
+            "only fails over manually",
         );
     };
 
@@ -162,12 +164,16 @@ fn of_volume(draft: &Draft<'_>, volume: &VolumeName) -> Problem {
     no_failover(volume, &obstacle)
 }
 
-fn only_there(volume: &VolumeName) -> Problem {
-    about_volume(ProblemKind::DataMissing, volume, "is only there")
+fn without_copy(volume: &VolumeName) -> Problem {
+    about_volume(
+        ProblemKind::DataMissing,
+        volume,
+        "has no copy on another node",
+    )
 }
 
 fn no_failover(volume: &VolumeName, obstacle: &str) -> Problem {
-    let fault = format!("cannot fail over, because {obstacle}");
+    let fault = format!("can't fail over ({obstacle})");
     about_volume(ProblemKind::Standby, volume, &fault)
 }
 

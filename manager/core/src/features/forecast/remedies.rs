@@ -77,7 +77,7 @@ fn lacks_node_for_standby(draft: &Draft<'_>, volume: &VolumeName) -> bool {
 fn automatic_failover(state: &State, volume: &VolumeName) -> Option<Remedy> {
     let group = volume_groups::group_of(state, volume)?;
     let name = quoted(group.name());
-    let purpose = format!("let {} fail over by itself", group.name().describe());
+    let purpose = format!("let {} fail over automatically", group.name().describe());
 
     Some(match group.standby_policy(state) {
         Some((policy, _)) if policy.is_automatic() => {
@@ -86,7 +86,7 @@ fn automatic_failover(state: &State, volume: &VolumeName) -> Option<Remedy> {
         }
         Some((_, PolicyOrigin::Service(_))) => {
             let purpose = purpose + ", set `x-standby: {failover: auto}` in its Compose file";
-            remedy(purpose, "stack deploy")
+            remedy(purpose, "up")
         }
         Some(_) | None => remedy(purpose, &format!("volume update --failover auto {name}")),
     })

@@ -40,8 +40,8 @@ pub fn roll_back_with_data(
 
     let point = find_point(state, stack, version)?;
     let mut risks = vec![format!(
-        "{stack} stops, and goes back to version {} with its data. It then lacks all that was \
-         written since",
+        "{stack} stops, and goes back to version {} with its data. Anything written since then \
+         will be lost",
         point.stack_version
     )];
 

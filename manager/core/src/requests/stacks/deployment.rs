@@ -218,11 +218,11 @@ pub fn cancel(state: &State, stack: &Name) -> Answer<Vec<Change>> {
         DeploymentStep::Migration(_) => Ok(stop(state, stack, deployment, StopReason::Cancelled)),
         DeploymentStep::DataRollback(_) => restoring(stack),
         DeploymentStep::Rollout(_) => conflict(format!(
-            "the services of {stack} have their new specs already: `skep stack rollback {stack}` \
+            "the services of {stack} already have their new specs: `skep stack rollback {stack}` \
              restores the previous ones"
         )),
         DeploymentStep::Stopped(reason) => conflict(format!(
-            "the deployment of {stack} has stopped already: {reason}"
+            "the deployment of {stack} has already stopped: {reason}"
         )),
     }
 }

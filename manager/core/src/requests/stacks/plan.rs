@@ -175,7 +175,7 @@ impl StackPlan {
             Some(foreign) => {
                 let owner = requests::describe_owner(foreign.spec.stack.as_ref());
                 return conflict(format!(
-                    "a service named {name} exists already and {owner}: choose another name for \
+                    "a service named {name} already exists and {owner}: choose another name for \
                      the stack, or remove that service with `skep service rm {name}`"
                 ));
             }

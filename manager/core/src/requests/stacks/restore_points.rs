@@ -85,7 +85,7 @@ pub(crate) fn warning_for_service(
         .as_ref()
         .filter(|_| has_other_image(&old.task, &new.task))?;
 
-    let text = "this takes no snapshot of the stack's data: only `skep stack deploy` does";
+    let text = "this takes no snapshot of the stack's data, as `skep up` would";
     (!state.parts_of_new_point(stack).is_empty()).then(|| text.to_owned())
 }
 

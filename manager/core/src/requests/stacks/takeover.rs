@@ -350,7 +350,7 @@ pub(super) fn cancel(
 ) -> Answer<Vec<Change>> {
     match &takeover.step {
         TakeoverStep::Preparing | TakeoverStep::Starting => {
-            let reason = "a user has cancelled it".to_owned();
+            let reason = "a user cancelled it".to_owned();
             Ok(give_back(state, stack, takeover, reason))
         }
         // The engine would finish the stop after the restart.
@@ -362,7 +362,7 @@ pub(super) fn cancel(
             obstacle: Some(_), ..
         } => Ok(vec![takeover.continue_with(stack, None)]),
         TakeoverStep::GivingBack { .. } | TakeoverStep::GivenBack { .. } => conflict(format!(
-            "{stack} is being given back to Docker Compose already"
+            "{stack} is already being handed back to Docker Compose"
         )),
     }
 }
@@ -443,8 +443,8 @@ fn check_project(
     for pool in spec.networks.iter().flat_map(|it| &it.pools) {
         if let Some(subnet) = project.subnets.iter().find(|it| it.overlaps(pool.subnet)) {
             return conflict(format!(
-                "{situation}, with the fixed subnet {subnet}. Its network stays for the way back, \
-                 so choose another subnet in the file, or remove `ipam`"
+                "{situation}, with the fixed subnet {subnet}. Its network is kept so that you \
+                 can go back, so choose another subnet in the file, or remove `ipam`"
             ));
         }
     }
@@ -463,7 +463,7 @@ fn keep_image(container: &ComposeContainer, service: &mut ServiceSpec) -> Answer
     let Some(old) = &container.image else {
         // Docker does not list an image without a name if another one is built on it.
         return conflict(format!(
-            "the container {0} runs an earlier version of {image}, which has no name any more. \
+            "the container {0} runs an earlier version of {image}, which no longer has a name. \
              Give it one: `docker tag $(docker inspect -f {{{{.Image}}}} {0}) {0}:old`",
             container.name
         ));

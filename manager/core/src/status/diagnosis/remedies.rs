@@ -82,7 +82,12 @@ fn use_copies(view: ClusterView<'_>, volume: &VolumeName) -> Vec<Remedy> {
 fn use_standby(view: ClusterView<'_>, volume: &VolumeName) -> Option<Remedy> {
     let state = view.state;
     let group = volume_groups::group_of(state, volume)?;
-    let watch = || remedy("see how far its copy is", data::inspect_command(volume));
+    let watch = || {
+        remedy(
+            "see how far the copy has come",
+            data::inspect_command(volume),
+        )
+    };
     if group.is_busy(state) {
         return Some(watch());
     }
@@ -227,7 +232,7 @@ fn other_primary(view: ClusterView<'_>, node: &Node, refusal: &Refusal) -> Optio
 }
 
 fn inspect(node: &Node) -> Remedy {
-    let purpose = format!("see the state of {}, which must run again", node.name);
+    let purpose = format!("check on {}, which needs to come back", node.name);
     let node = node.name.to_string();
     RemedyAction::ShowNode { node }.remedy(purpose)
 }
@@ -259,7 +264,7 @@ impl Remedies<'_> {
     fn restart(&self, purpose: &str) -> Remedy {
         // On its own, a migration would not be followed by its rollout.
         if self.service.spec.is_update_hook() {
-            return remedy(purpose, "skep stack deploy".to_owned());
+            return remedy(purpose, "skep up".to_owned());
         }
 
         let service = self.name();
@@ -320,7 +325,7 @@ impl Remedies<'_> {
                 let purpose =
                     "give up the rollback, and run your file on data that may be partly old";
                 self.rollback_with_data("try the rollback again")
-                    .or_else(|| Some(remedy(purpose, "skep stack deploy".to_owned())))
+                    .or_else(|| Some(remedy(purpose, "skep up".to_owned())))
             }
             Some(_) | None => {
                 let stack = stack.to_string();
@@ -352,7 +357,7 @@ impl Remedies<'_> {
                 format!("end the deployment that is waiting, so that you can deploy {name}"),
                 format!("skep stack cancel {stack}"),
             ),
-            Some(_) | None => remedy(format!("create {name}"), "skep stack deploy".to_owned()),
+            Some(_) | None => remedy(format!("create {name}"), "skep up".to_owned()),
         }
     }
 
@@ -434,7 +439,10 @@ impl Remedies<'_> {
             Failure::Unhealthy { .. } => {
                 vec![
                     self.logs(),
-                    self.update("turn a wrong health check off", "--no-healthcheck"),
+                    self.update(
+                        "turn off the health check, if it's wrong",
+                        "--no-healthcheck",
+                    ),
                 ]
             }
             Failure::NoSuchImage { .. }
@@ -643,7 +651,7 @@ impl Remedies<'_> {
             }
             Refusal::NameTaken => {
                 let purpose = "deploy it with another `container_name`";
-                vec![remedy(purpose, "skep stack deploy".to_owned())]
+                vec![remedy(purpose, "skep up".to_owned())]
             }
             Refusal::VolumeMissing { volume } => replace_data(self.view, volume),
             Refusal::DeviceMissing { device } => {

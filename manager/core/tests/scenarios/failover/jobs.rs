@@ -102,7 +102,7 @@ fn a_job_runs_again_after_a_minute() {
     cluster.run(20_000);
     expect![[r#"
         [
-            "waits 41 s for its node, because the job may still run: its heartbeats stopped (noticed after 0.8 s)",
+            "waits 41 s for its node, because the job may still run",
         ]
     "#]]
     .assert_debug_eq(&cluster.why("job"));
@@ -119,7 +119,7 @@ fn a_migration_is_never_started_again() {
     cluster.run(200_000);
     expect![[r#"
         [
-            "waits for its node, because a migration must not run twice: its heartbeats stopped (noticed after 0.8 s)",
+            "waits for its node, because a migration must not run twice",
         ]
     "#]]
     .assert_debug_eq(&cluster.why("job"));

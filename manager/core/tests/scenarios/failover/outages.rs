@@ -100,14 +100,15 @@ fn two_failed_nodes_lose_their_tasks_after_a_minute_and_slowly() {
     cluster.run(20_000);
     expect![[r#"
         [
-            "the network may have failed: skep waits 41 s before it replaces 6 tasks of rasp4, rasp5 (a drain does it now)",
+            "the network may have failed: skep waits 41 s before it replaces 6 tasks of rasp4, rasp5. To skip the wait, drain the node",
         ]
     "#]].assert_debug_eq(&cluster.problems("failover-delayed"));
     expect![[r#"
         [
-            "waits 41 s for its node, because the network may have failed: no heartbeat, and other nodes stopped responding at the same time",
+            "waits 41 s for its node, because the network may have failed",
         ]
-    "#]].assert_debug_eq(&cluster.why("web"));
+    "#]]
+    .assert_debug_eq(&cluster.why("web"));
 
     cluster.run(80_000);
     let seconds = Vec::from_iter(cluster.created.iter().map(|(at, _)| (at - start) / 1_000));
@@ -149,7 +150,7 @@ fn a_small_board_gets_only_the_tasks_that_fit_into_its_memory() {
     assert_eq!(cluster.spread("web")[0], 5);
     expect![[r#"
         [
-            "the network may have failed: skep replaces 4 tasks of rasp2, rasp3 slowly, and only where a node has room (a drain does it now)",
+            "the network may have failed: skep replaces 4 tasks of rasp2, rasp3 slowly, and only where a node has room. To skip the wait, drain the node",
         ]
     "#]].assert_debug_eq(&cluster.problems("failover-delayed"));
 

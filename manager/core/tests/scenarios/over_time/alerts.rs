@@ -110,22 +110,22 @@ fn each_cause_fires_once_and_is_resolved_once() {
 fn the_end_of_an_alert_says_what_is_over() {
     let texts: String = play(0).into_iter().map(|it| it.text + "\n").collect();
     expect![[r#"
-        node rasp1 has not renewed its certificate: 3 days are left
-        this is over: node rasp1 has not renewed its certificate: 3 days are left
+        node rasp1 hasn't renewed its certificate, which expires in 3 days
+        resolved: node rasp1 hasn't renewed its certificate, which expires in 3 days
         service web keeps failing, and runs 0 of 3 tasks
-        this is over: service web keeps failing, and runs 0 of 3 tasks
-        the disk of node rasp1 is almost full: 512MiB of 8GiB are free
-        this is over: the disk of node rasp1 is almost full: 512MiB of 8GiB are free
+        resolved: service web keeps failing, and runs 0 of 3 tasks
+        the disk of node rasp1 is almost full (512MiB of 8GiB free)
+        resolved: the disk of node rasp1 is almost full (512MiB of 8GiB free)
         node rasp3 has been down for 10 seconds
         node rasp3 is no longer down
         the cluster loses its quorum if one more manager fails
-        this is over: the cluster loses its quorum if one more manager fails
+        resolved: the cluster loses its quorum if one more manager fails
         service web runs 2 of 3 tasks
-        this is over: service web runs 2 of 3 tasks
-        node rasp1 is too hot: 83 °C
-        this is over: node rasp1 is too hot: 83 °C
-        the voltage of node rasp1 is too low: check its power supply
-        this is over: the voltage of node rasp1 is too low: check its power supply
+        resolved: service web runs 2 of 3 tasks
+        node rasp1 is too hot (83 °C)
+        resolved: node rasp1 is too hot (83 °C)
+        the power supply of node rasp1 is too weak
+        resolved: the power supply of node rasp1 is too weak
     "#]]
     .assert_eq(&texts);
 }

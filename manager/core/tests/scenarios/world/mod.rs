@@ -389,11 +389,7 @@ impl World {
         };
         let mut lines = vec![format!("{converged} of {desired}{stopping}, {progress}")];
         let slots = status::slots(self.view(), service);
-        lines.extend(
-            slots
-                .iter()
-                .map(|it| format!("  {} ({})", it.summary(), it.remark)),
-        );
+        lines.extend(slots.iter().map(|it| format!("  {}", it.summary())));
         self.show(&lines);
     }
 

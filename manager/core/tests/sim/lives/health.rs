@@ -22,7 +22,7 @@ const REMEDY_SECONDS_MAX: u64 = 120;
 
 /// The commands that lose data, each with the words in which its remedy must say so.
 const LOSSES: [(&str, &str); 3] = [
-    ("skep volume failover", "lacks the last changes"),
+    ("skep volume failover", "lacks the latest changes"),
     ("skep volume rm --forget", "give up the data"),
     ("skep snapshot restore", "restore th"),
 ];

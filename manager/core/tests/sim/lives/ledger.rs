@@ -36,7 +36,7 @@ pub(super) struct Ledger {
     abandoned: BTreeSet<TaskId>,
     /// The pairs of stacks and containers that the owner has allowed to share data on a node.
     sharing: BTreeSet<[String; 2]>,
-    /// A primary has failed whose data had to fail over by itself.
+    /// A primary has failed whose data had to fail over automatically.
     pub(super) has_expected_failover: bool,
     /// What has happened, as commands and comments.
     pub(super) story: Vec<String>,

@@ -35,7 +35,7 @@ Examples:
   skep backup setup s3:https://s3.example.com/skep   # with the keys in AWS_* variables
   skep backup setup /mnt/usb/skep                    # one node, or a folder that all nodes share
   skep backup setup --schedule @hourly --keep-last 24")]
-    #[command(mut_arg("yes", |it| it.help("Do not ask if the target has backups already")))]
+    #[command(mut_arg("yes", |it| it.help("Do not ask if the target already has backups")))]
     Setup(Box<Setup>),
     /// Make a backup now
     Run {
@@ -120,7 +120,7 @@ pub(super) async fn run(client: &Client, command: BackupCommand) -> Result<(), C
         BackupCommand::Check { read_data } => {
             let checking = client.check_backups(read_data);
             with_progress("checking the repository", checking).await?;
-            out::line("restic has found no errors.")
+            out::line("restic found no errors.")
         }
         BackupCommand::Save {
             passphrase,

@@ -1,10 +1,12 @@
 //! Asks before a change that the managers consider a risk to data.
 
 use crate::error::CliError;
+use crate::render::wrapped;
 use crate::terminal::out;
 use clap::Args;
 use client::Client;
 use common::command::{Command, Reply, Risks};
+use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct ConfirmFlag {
@@ -41,8 +43,25 @@ impl ConfirmFlag {
     }
 
     pub(super) fn confirm(self, risks: &[String]) -> Result<(), CliError> {
-        out::warnings(risks);
+        print_risks(risks);
         out::confirm(self.yes)
+    }
+}
+
+/// Prints one warning, however many volumes and tasks the command concerns.
+fn print_risks(risks: &[String]) {
+    let mut seen = BTreeSet::new();
+    let distinct = Vec::from_iter(risks.iter().filter(|it| seen.insert(*it)));
+
+    match distinct[..] {
+        [] => {}
+        [only] => out::warning(only),
+        _ => {
+            out::warning("if you continue:");
+            for risk in distinct {
+                out::note(wrapped("  - ", risk, out::columns()).trim_end());
+            }
+        }
     }
 }
 
@@ -52,7 +71,7 @@ pub(super) fn after_confirmation(error: client::Error) -> CliError {
         return error.into();
     };
 
-    out::warnings(&risks);
+    print_risks(&risks);
     CliError::failed(
         "skep did not do this, because the risks changed after it asked. To accept the new ones, \
          run the command again",

@@ -50,7 +50,7 @@ pub(super) async fn node_page(
             "the services of {node} are too large for a forecast: see `skep node ps {node}`"
         ))),
         None => Err(CliError::Failed(format!(
-            "{node} is down already: `skep status` says what to do"
+            "{node} is already down: `skep status` says what to do"
         ))),
     }
 }

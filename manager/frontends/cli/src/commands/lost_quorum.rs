@@ -2,6 +2,9 @@
 //!
 //! It becomes the only manager, and then runs `volume failover` for each volume that needs it. Both
 //! steps are skipped if they are done, so the command can be repeated.
+//!
+//! Each step has its own question. Only a leader knows what a standby lacks, and no user should
+//! accept a loss before they have seen it.
 
 use super::backup::with_progress;
 use super::confirmation::{ConfirmFlag, after_confirmation};
@@ -190,7 +193,7 @@ fn risks(other_managers: &[String]) -> Vec<String> {
     };
     let mut risks = vec![format!(
         "this node becomes the only manager. Continue only if you have seen that {names} {are} off \
-         or broken: a node that has just lost its network still runs its tasks, and what they \
+         or broken. A node that has only lost its network keeps running its tasks, and what they \
          write is not merged"
     )];
 
@@ -198,7 +201,7 @@ fn risks(other_managers: &[String]) -> Vec<String> {
     if other_managers.len() > 1 {
         risks.push(format!(
             "changes that only {names} have are lost. Start them one at a time, until each is \
-             listed as a ready worker: together they could form a second cluster"
+             listed as a ready worker. Together, they could form a second cluster"
         ));
     }
     risks

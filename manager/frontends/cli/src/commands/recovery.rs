@@ -132,7 +132,7 @@ pub(super) async fn recover(
 
     client.recover(recovery).await?;
     out::line(
-        "\nThe cluster is running. Workers on the same network reconnect by themselves.\n\
+        "\nThe cluster is running. Workers on the same network reconnect automatically.\n\
          On machines that have lost their data, run `skep rejoin --manager-token TOKEN MANAGER`\n\
          with the values from `skep join-token manager`.\n\
          Then add managers with `skep node promote`.",

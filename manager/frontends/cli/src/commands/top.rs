@@ -65,7 +65,7 @@ async fn print_table(client: &Client, given: Top) -> Result<(), CliError> {
 fn warn_about_missing_figures(nodes: &[NodeUsage]) {
     for node in nodes {
         if let Some(failure) = &node.failure {
-            out::warning(&format!("no figures of {}: {failure}", node.name));
+            out::warning(&format!("no metrics from {}: {failure}", node.name));
         }
     }
 

@@ -284,9 +284,9 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     client.execute(&command, Risks::Refuse).await?;
 
     if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
-        out::note("`skep status` says whether all is ready for an automatic failover.");
+        out::note("`skep status` shows whether automatic failover is ready.");
     }
-    out::line(volume.unwrap_or("This applies to all data without settings of its own."))
+    out::line(volume.unwrap_or("This is now the default for all volumes."))
 }
 
 fn print_removed(names: &[String]) -> Result<(), CliError> {

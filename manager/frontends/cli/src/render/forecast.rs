@@ -1,8 +1,8 @@
 //! The forecast: the table of `skep status`, and the output of `skep why NODE`.
 
 use super::status::problem_as_json;
-use super::why::{remedy_as_json, remedy_as_text};
-use super::wrapped;
+use super::why::remedy_as_json;
+use super::{problems, wrapped};
 use crate::args::format::Format;
 use common::forecast::{Affected, Caveat, Effect, Forecast, NodeForecast, Outcome};
 use common::time::millis;
@@ -43,7 +43,7 @@ pub(crate) fn with_remedies(forecast: &Forecast, columns: Option<usize>) -> Stri
     let mut advised = BTreeSet::new();
     for remedy in forecast.nodes.iter().flat_map(|it| &it.remedies) {
         if advised.insert(&remedy.command) {
-            text += &remedy_as_text(remedy);
+            text += &problems::remedy(remedy);
         }
     }
     text
@@ -76,7 +76,7 @@ fn node_as_text(forecast: &NodeForecast, columns: Option<usize>) -> String {
 
     if !forecast.remedies.is_empty() {
         text.push('\n');
-        text.extend(forecast.remedies.iter().map(remedy_as_text));
+        text.extend(forecast.remedies.iter().map(problems::remedy));
     }
     text
 }

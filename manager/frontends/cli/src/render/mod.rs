@@ -23,6 +23,7 @@ pub(super) mod open_ports;
 pub(super) mod outdated;
 mod output;
 mod ports;
+mod problems;
 pub(super) mod progress;
 pub(super) mod schedule;
 pub(super) mod service_json;

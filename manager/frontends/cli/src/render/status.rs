@@ -2,7 +2,7 @@
 
 use super::style::Tone;
 use super::why::remedy_as_json;
-use super::{table, wrapped};
+use super::{problems, table, wrapped};
 use crate::args::format::Format;
 use common::forecast::Forecast;
 use common::formats::units::display_duration;
@@ -21,6 +21,8 @@ pub(crate) fn page(
 ) -> String {
     match (format, offline) {
         (Format::Table, None) => {
+            // While a node is down, the next failure would only distract from this one.
+            let forecast = forecast.filter(|_| status.nodes.healthy == status.nodes.total);
             let table = forecast.map(|it| super::forecast::table(it, columns));
             as_text(status, columns) + &table.unwrap_or_default()
         }
@@ -54,7 +56,7 @@ pub(crate) fn offline_page(
 
 pub(crate) fn offline_summary(offline: &OfflineStatus) -> String {
     if offline.is_disowned {
-        return "The cluster runs without this machine, because its card is an old image or a \
+        return "The cluster runs without this machine, because its disk is an old image or a \
                 clone. It starts no tasks."
             .to_owned();
     }
@@ -72,9 +74,8 @@ fn refusal_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
         return String::new();
     };
 
-    let text =
-        format!("A manager has answered, but refused this node. Solve that first: {refusal}");
-    wrapped("", &text, columns) + "\n"
+    let text = "A manager answered, but refused this node. Fix that first:";
+    wrapped("", text, columns) + &wrapped("  ", refusal, columns) + "\n"
 }
 
 fn offline_as_text(offline: &OfflineStatus, columns: Option<usize>) -> String {
@@ -133,27 +134,7 @@ fn section(heading: &str, entries: &[Entry<'_>], columns: Option<usize>) -> Stri
 
     let mut text = Tone::Strong.paint_lines(heading);
     for entry in entries {
-        text += &item("", entry.cause, columns);
-        text.extend(entry.effects.iter().map(|it| item("  ", it, columns)));
-    }
-    text
-}
-
-/// A command stays on one line, so that it can be copied.
-fn item(indent: &str, problem: &Problem, columns: Option<usize>) -> String {
-    let headline = wrapped(&format!("{indent}- "), &problem.text(), columns);
-    let mut text = Tone::of(problem.severity).paint_lines(&headline);
-
-    if problem
-        .remedies
-        .iter()
-        .all(|it| it.command != problem.command)
-    {
-        text += &format!("{indent}    {}\n", Tone::Link.paint(&problem.command));
-    }
-    for remedy in &problem.remedies {
-        text += &format!("{indent}  To {}:\n", remedy.purpose);
-        text += &format!("{indent}    {}\n", Tone::Link.paint(&remedy.command));
+        text += &problems::entry(entry, columns);
     }
     text
 }

@@ -2,7 +2,7 @@
 
 use super::status::problem_as_json;
 use super::style::Tone;
-use super::{json_lines, one_line, wrapped};
+use super::{json_lines, one_line, problems, wrapped};
 use client::LastLines;
 use common::Stamp;
 use common::formats::units::display_age;
@@ -81,13 +81,13 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         first_failure,
     } = finding;
     let cause = problem.text();
-    let tasks = match tasks.len() {
-        0 => String::new(),
-        1..=TASK_NAMES_MAX => tasks.join(", ") + ": ",
-        count => format!("{} and {} more: ", tasks[0], count - 1),
+    let headline = match tasks.len() {
+        0 => problem.headline(),
+        1..=TASK_NAMES_MAX => format!("{}: {}", tasks.join(", "), problem.summary),
+        count => format!("{} and {} more: {}", tasks[0], count - 1, problem.summary),
     };
-    let headline = wrapped("", &format!("{tasks}{cause}"), columns);
-    let mut text = Tone::of(problem.severity).paint_lines(&headline);
+    let mut text = problems::headline(problem.severity, &headline, columns);
+    text += &problems::explanation("  ", problem, columns);
 
     let width = nodes.keys().map(String::len).max().unwrap_or_default();
     for (node, reason) in nodes {
@@ -122,7 +122,7 @@ fn finding(finding: &Finding, logs: &LastLines, now: Stamp, columns: Option<usiz
         text += &format!("    Its whole log: skep logs {}\n", task.id);
     }
 
-    text.extend(problem.remedies.iter().map(remedy_as_text));
+    text.extend(problem.remedies.iter().map(problems::remedy));
     text
 }
 
@@ -137,15 +137,6 @@ fn last_lines(task: &TaskView, logs: &LastLines) -> String {
     lines
         .map(|it| format!("    | {}\n", one_line(it)))
         .collect()
-}
-
-/// Returns the purpose and the command. That stays on one line, so that it can be copied.
-pub(super) fn remedy_as_text(remedy: &Remedy) -> String {
-    format!(
-        "  To {}:\n    {}\n",
-        remedy.purpose,
-        Tone::Link.paint(&one_line(&remedy.command))
-    )
 }
 
 pub(super) fn remedy_as_json(remedy: &Remedy) -> Value {

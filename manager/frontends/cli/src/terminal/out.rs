@@ -74,9 +74,7 @@ pub(crate) fn confirm(is_confirmed: bool) -> Result<(), CliError> {
     if is_confirmed || ask_to_continue("", "--yes")? {
         return Ok(());
     }
-    Err(CliError::failed(
-        "this step was cancelled, and has changed nothing",
-    ))
+    Err(CliError::failed("cancelled, so this step changed nothing"))
 }
 
 /// As in Docker, it is no error if the user declines.

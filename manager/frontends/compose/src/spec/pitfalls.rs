@@ -40,7 +40,7 @@ fn of_socket(spec: &ServiceSpec) -> Option<Pitfall> {
 
     (has_socket && !has_chosen_api && runs_anywhere(spec)).then_some(Pitfall {
         key: "volumes",
-        text: "through the Docker socket, this sees only the containers of its own node",
+        text: "the Docker socket only shows this service the containers on its own node",
         hint: "choose the node with a constraint, or list the tasks of all nodes with \
                `x-docker-api: all-nodes`",
     })

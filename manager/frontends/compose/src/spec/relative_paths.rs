@@ -184,7 +184,7 @@ impl<'a> RelativePaths<'a> {
             let remark = match sent {
                 Ok(files) => {
                     task.container.config_refs.push(files);
-                    Ok("a copy is sent along, so it ties the tasks to no node".to_owned())
+                    Ok("uploaded with the deployment, so the tasks can run on any node".to_owned())
                 }
                 Err(reason) => {
                     let directory = self.stack_directory.display().to_string();
@@ -386,7 +386,7 @@ impl<'a> RelativePaths<'a> {
             }
         }
         if self.existing_data().any(|it| it.starts_with(&on_node)) {
-            return Ok("which exists already");
+            return Ok("which already exists");
         }
 
         // The first task creates the whole directory, even if it mounts only a part of it.

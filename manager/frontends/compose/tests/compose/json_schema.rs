@@ -56,7 +56,7 @@ x-schedule.timezone: A time zone, such as Europe/Berlin.
 x-standby: Keep a copy of the data on another node: true, false, or settings.
 x-standby.copies: How many other nodes have a copy.
 x-standby.every: How often the copy is brought up to date.
-x-standby.failover: Whether the copy takes over by itself.
+x-standby.failover: Whether the copy takes over automatically.
 x-standby.failover_after: How long the primary must be down before an automatic failover.
 x-standby.max_loss: No automatic failover happens if the copy is older than this.
 x-standby.max_pause: How long the task may be paused for a consistent copy.

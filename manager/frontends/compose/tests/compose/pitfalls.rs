@@ -20,7 +20,7 @@ fn warnings(services: &str) -> Vec<String> {
 
 #[test]
 fn a_pitfall_is_a_warning_unless_the_file_avoids_it() {
-    let socket = &["through the Docker socket, this sees only the containers of its own node"][..];
+    let socket = &["the Docker socket only shows this service the containers on its own node"][..];
     let vpn = &["the node looks up names for this service and its sidecars, outside of any VPN"];
     let gateway = &["`host-gateway` is the node that happens to run the task"];
 

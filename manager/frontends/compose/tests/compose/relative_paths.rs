@@ -127,11 +127,11 @@ fn first_deployments(node: Option<NodeId>) -> String {
 fn the_first_deployment_on_a_node() {
     expect![[r#"
         ./file:/a:ro
-          ./file: a copy is sent along, so it ties the tasks to no node
+          ./file: uploaded with the deployment, so the tasks can run on any node
             files demo_file at /a
         ./conf/nginx:/a/:ro and ./conf/nginx:/b:ro
-          ./conf/nginx: a copy is sent along, so it ties the tasks to no node
-          ./conf/nginx: a copy is sent along, so it ties the tasks to no node
+          ./conf/nginx: uploaded with the deployment, so the tasks can run on any node
+          ./conf/nginx: uploaded with the deployment, so the tasks can run on any node
             files demo_conf-nginx-18191aa6 at /a
             files demo_conf-nginx-18191aa6 at /b
         ./missing:/a:ro
@@ -144,7 +144,7 @@ fn the_first_deployment_on_a_node() {
           ./large: stays on its node, because it exceeds the 2 MiB that a deployment can send
             bind /pi/app/large at /a
         ../shared:/a:ro
-          /pi/shared: a copy is sent along, so it ties the tasks to no node
+          /pi/shared: uploaded with the deployment, so the tasks can run on any node
             files demo_..-shared-2db3eeba at /a
         ../.ssh/file:/a:ro
           /pi/.ssh/file: stays on its node, because it is a hidden path outside the project directory
@@ -180,22 +180,22 @@ fn the_first_deployment_on_a_node() {
 fn the_first_deployment_from_a_laptop() {
     expect![[r#"
         ./file:/a:ro
-          ./file: a copy is sent along, so it ties the tasks to no node
+          ./file: uploaded with the deployment, so the tasks can run on any node
             files demo_file at /a
         ./conf/nginx:/a/:ro and ./conf/nginx:/b:ro
-          ./conf/nginx: a copy is sent along, so it ties the tasks to no node
-          ./conf/nginx: a copy is sent along, so it ties the tasks to no node
+          ./conf/nginx: uploaded with the deployment, so the tasks can run on any node
+          ./conf/nginx: uploaded with the deployment, so the tasks can run on any node
             files demo_conf-nginx-18191aa6 at /a
             files demo_conf-nginx-18191aa6 at /b
         ./missing:/a:ro
           compose.yml:2:28: `./missing` does not exist; if it is on the nodes, mount its absolute path
         ./empty:/a:ro
-          ./empty: a copy is sent along, so it ties the tasks to no node
+          ./empty: uploaded with the deployment, so the tasks can run on any node
             files demo_empty at /a
         ./large:/a:ro
           compose.yml:2:28: `./large` exceeds the 2 MiB that a deployment can send; build it into an image, or mount an absolute path of the nodes
         ../shared:/a:ro
-          /laptop/shared: a copy is sent along, so it ties the tasks to no node
+          /laptop/shared: uploaded with the deployment, so the tasks can run on any node
             files demo_..-shared-2db3eeba at /a
         ../.ssh/file:/a:ro
           compose.yml:2:28: `/laptop/.ssh/file` is a hidden path outside the project directory; use a secret, or an absolute path of the nodes

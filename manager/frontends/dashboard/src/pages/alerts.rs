@@ -23,14 +23,14 @@ pub(super) async fn sections(session: &Session) -> Sections {
             section #head {
                 h1 { "Alerts" }
                 p.facts {
-                    span { "Each receiver gets a message when a problem begins, and when it ends." }
+                    span { "Each receiver gets a message when a problem starts, and another when it's resolved." }
                 }
             }
         },
         html! {
             section #receivers {
                 @if receivers.is_empty() {
-                    (widgets::empty("There is no receiver, so skep sends no alert."))
+                    (widgets::empty("Add a receiver to get alerts."))
                 }
                 @else { (widgets::table(&HEADS, &rows)) }
             }

@@ -4,11 +4,12 @@
 use super::Page;
 use super::failover::Failover;
 use super::forms::Button;
-use super::widgets::{ROWS_MAX, Tone, ago, capitalized, prose};
+use super::widgets::{ROWS_MAX, Tone, ago, prose};
 use crate::actions::Action;
 use crate::error::PageError;
 use crate::session::Session;
 use client::LastLines;
+use common::formats::text::capitalized;
 use common::status::problem::{Entry, Problem, Severity, Subject};
 use common::status::{Diagnosis, Finding, Remedy, RemedyAction};
 use common::{Name, Stamp};
@@ -148,14 +149,7 @@ fn title(problem: &Problem) -> Markup {
         Subject::Domain(_) | Subject::Address(_) => Some("domains".to_owned()),
     };
 
-    let name = problem.subject.to_string();
-    let begins_with_name = !name.is_empty() && problem.summary.starts_with(&name);
-    let text = if begins_with_name {
-        problem.summary.clone()
-    } else {
-        capitalized(&problem.summary)
-    };
-    html! { a href=[path] { (prose(&text)) } }
+    html! { a href=[path] { (prose(&problem.headline())) } }
 }
 
 fn finding(finding: &Finding, answers: &Answers) -> Markup {
@@ -215,7 +209,7 @@ fn offers(
     html! {
         @if !buttons.is_empty() { div.actions { @for it in &buttons { (it) } } }
         @for it in &commands {
-            p.command { span.muted { "To " (it.purpose) ": " } code { (it.command) } }
+            p.command { span.muted { "To " (prose(&it.purpose)) ": " } code { (it.command) } }
         }
         @if buttons.is_empty() && commands.is_empty() { p.command { code { (cause.command) } } }
     }

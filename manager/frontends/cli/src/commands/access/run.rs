@@ -139,7 +139,7 @@ async fn wait_for_container(client: &Client, job: ServiceId) -> Result<TaskId, C
         if task.remark != printed && printed_at.elapsed() > PROGRESS_PERIOD {
             printed.clone_from(&task.remark);
             printed_at = Instant::now();
-            out::note(format!("{}: {printed}", task.summary()).trim_end_matches(": "));
+            out::note(&task.summary());
         }
     }
 }

@@ -121,7 +121,7 @@ async fn open_firewall(
         let output = step.remote.run(&script, &[], Echo::As(&step.name)).await?;
         if !output.is_success {
             return Err(CliError::Failed(format!(
-                "cannot open the firewall of {}: the lines above have the cause",
+                "cannot open the firewall of {}: see the output above",
                 step.name
             )));
         }
@@ -163,7 +163,7 @@ async fn plan(
         };
         if source.program_version() != env!("CARGO_PKG_VERSION") {
             out::warning(&format!(
-                "{name} gets another version than this skep has: `skep upgrade` brings all nodes \
+                "{name} gets a different version than this one: `skep upgrade` brings all nodes \
                  to the same one"
             ));
         }

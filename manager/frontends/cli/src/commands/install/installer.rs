@@ -57,7 +57,7 @@ pub(super) async fn install(
     let output = remote.run(&script, &files, Echo::As(name)).await?;
     if !output.is_success {
         return Err(CliError::Failed(format!(
-            "the installation on {name} has failed: the lines above have the cause"
+            "the installation on {name} has failed: see the output above"
         )));
     }
     Ok(())

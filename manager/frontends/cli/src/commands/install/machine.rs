@@ -63,8 +63,7 @@ impl Machine {
 
         let mut obstacles = self.obstacles();
         if self.has("member") {
-            obstacles
-                .push("it is a member of a cluster already: `sudo skep leave` there ends that");
+            obstacles.push("it is already in a cluster: `sudo skep leave` there ends that");
         }
         if self.has("ports-in-use") && !has_skep {
             obstacles.push(

@@ -341,8 +341,8 @@ async fn follow(
 
     if accepted.deployment.is_takeover() && waiting.verbosity() == Verbosity::Progress {
         out::note(
-            "the containers of Docker Compose are stopped, also after a reboot. They stay for the \
-             way back, but `docker compose up` would now run the application twice",
+            "the containers of Docker Compose are stopped, even after a reboot. They are kept so \
+             that you can go back, but `docker compose up` would now run the application twice",
         );
     }
     Ok(())

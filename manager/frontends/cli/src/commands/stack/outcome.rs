@@ -34,19 +34,36 @@ pub(super) async fn report(
     started: Instant,
     verbosity: Verbosity,
 ) -> Result<(), CliError> {
-    // The stack runs, even if the managers can't answer now.
-    let survey = Survey::of(&client.silent(), stack, is_deployed).await.ok();
-    if let Some(survey) = &survey {
-        survey.check_ports()?;
-    }
+    let survey = match Survey::of(&client.silent(), stack, is_deployed).await {
+        Ok(survey) => survey,
+        // The deployment has succeeded, even if the managers can't answer now.
+        Err(error) => {
+            out::warning(&format!(
+                "{stack} is deployed, but its ports weren't checked\n  {error}"
+            ));
+            return Ok(());
+        }
+    };
+
+    survey.check_ports()?;
     if verbosity == Verbosity::Quiet {
         return Ok(());
     }
 
-    let found = survey.as_ref().map(Survey::endpoints).unwrap_or_default();
-    out::write(endpoints::summary(stack, &found, started.elapsed()))?;
+    if survey
+        .services
+        .iter()
+        .all(|it| it.service.spec.mode.is_job())
+    {
+        return out::line(&format!("{stack} is deployed"));
+    }
+    out::write(endpoints::summary(
+        stack,
+        &survey.endpoints(),
+        started.elapsed(),
+    ))?;
 
-    if survey.is_some_and(|it| it.refuses_own_nodes()) {
+    if survey.refuses_own_nodes() {
         out::line(
             "Open local sites from another device on your network. They refuse the nodes \
              themselves, unless `x-domain` has `allow: [local, cluster]`.",

@@ -61,7 +61,7 @@ pub(super) async fn cancel(client: &Client, stack: &Name) -> Result<(), CliError
     ))?;
     for job in deployment.jobs() {
         out::warning(&format!(
-            "{job} has started already, and is not interrupted: `skep service logs {job}` shows \
+            "{job} has already started, and keeps running: `skep service logs {job}` shows \
              what it has done, and `skep service rm {job}` stops it"
         ));
     }

@@ -86,7 +86,7 @@ pub(super) async fn move_volume(client: &Client, given: Move) -> Result<(), CliE
             .any(|node| volumes::primary(it) == Some(node.id))
     };
     if before.iter().all(is_there) {
-        return out::line(&format!("{volume} is on {node} already"));
+        return out::line(&format!("{volume} is already on {node}"));
     }
 
     let command = Command::MoveVolume {
