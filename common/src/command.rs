@@ -254,6 +254,10 @@ pub enum Command {
     RemoveReceivers {
         names: Vec<Name>,
     },
+    /// Turns the daily check for newer images on or off.
+    SetUpdateCheck {
+        is_on: bool,
+    },
     EndDashboardLogin {
         id: String,
     },

@@ -55,7 +55,7 @@ string_enum! {
     pub enum AlertStatus {
         Firing = "firing",
         Resolved = "resolved",
-        /// The notification is about something without an end: an image was updated, or a user
+        /// The notification is about something without an end: there is a newer image, or a user
         /// tests the receiver.
         Info = "info",
     }

@@ -247,6 +247,7 @@ fn dispatch(context: Context<'_>, command: &Command, ids: &mut IdGen) -> Decided
         Command::RemoveReceivers { names } => {
             Vec::from_iter(names.iter().map(|it| set_receiver(it, None))).into()
         }
+        Command::SetUpdateCheck { is_on } => set_update_check(state, *is_on)?.into(),
         Command::EndDashboardLogin { id } => {
             Change::Dashboard(requests::dashboard::end_login(state, id, view.now)?).into()
         }
@@ -281,6 +282,14 @@ fn add_address(context: Context<'_>, floating: FloatingAddress) -> Decided {
         return Err(RequestError::Conflict(text).into());
     }
     Ok(change.into())
+}
+
+fn set_update_check(state: &State, is_on: bool) -> Decided<Change> {
+    if is_on && !state.alerts().has_recipients() {
+        let text = "there is no receiver to notify\n  Add one first: skep alert add --help";
+        return Err(RequestError::Conflict(text.to_owned()).into());
+    }
+    Ok(Change::Alert(AlertChange::SetUpdateCheck { is_on }))
 }
 
 fn set_receiver(name: &Name, receiver: Option<Receiver>) -> Change {

@@ -17,3 +17,4 @@ pub mod log_reader;
 pub mod prefetch;
 pub mod spare_copies;
 pub mod split_brain;
+pub mod update_check;

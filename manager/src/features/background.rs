@@ -246,6 +246,13 @@ async fn run_job(cluster: &ClusterHandle, git_paths: &GitPaths, lego: &Lego, job
             let delivered = alerts::deliver(cluster, &name, &receiver, notification.as_deref());
             JobResult::Answer(Box::pin(delivered).await)
         }
+        Job::FindNewerImages => match Box::pin(images::versions::find_newer(cluster)).await {
+            Ok(found) => JobResult::NewerImages(found),
+            Err(error) => {
+                tracing::warn!(%error, "cannot check for newer images; trying again");
+                return Event::Failed;
+            }
+        },
         Job::LookAtRepository {
             source,
             repository,

@@ -33,6 +33,10 @@ fn a_newer_image_is_listed_and_marked_after_its_rollback() {
     assert_ne!(text(&listed, "Newest"), good);
     assert_eq!(text(&listed, "Note"), "");
 
+    skep(&lab, "alert updates on").ok();
+    wait_for_alert(&lab, "a newer image is available for web");
+    assert_eq!(image(), good);
+
     skep(&lab, &format!("service update -d --image {tag} web")).ok();
     wait_for_alert(&lab, "[firing] update-failed web");
     lab.wait_for("the old version runs", WAIT_LIMIT, || {

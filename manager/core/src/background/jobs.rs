@@ -15,6 +15,7 @@ use common::cluster::alert::{Notification, Receiver};
 use common::domains::DomainName;
 use common::node::Role;
 use common::stack::git::{GitSource, RepositoryCheck};
+use common::status::image::NewerImage;
 use common::{Name, NodeId};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -50,6 +51,8 @@ pub enum Job {
         receiver: Receiver,
         notification: Option<Box<Notification>>,
     },
+    /// Asks the registries for the newest images of all services. Ends with `NewerImages`.
+    FindNewerImages,
     /// Deploys the newest commit of a repository. Ends with `Look`.
     LookAtRepository {
         source: GitSource,
@@ -77,6 +80,7 @@ pub enum JobResult {
     /// The addresses that didn't answer.
     Undelivered(BTreeSet<Ipv4Addr>),
     WithQuorum(BTreeSet<NodeId>),
+    NewerImages(Vec<NewerImage>),
     Look(Result<RepositoryCheck, String>),
 }
 
@@ -106,6 +110,7 @@ impl Job {
             | Job::ProbeAddresses(_)
             | Job::AskForQuorum(_)
             | Job::Notify { .. }
+            | Job::FindNewerImages
             | Job::LookAtRepository { .. } => false,
         }
     }

@@ -8,7 +8,7 @@ use crate::features::deliveries::{self, Delivery};
 use crate::features::git::Polling;
 use crate::features::prefetch::Prefetches;
 use crate::features::spare_copies::{ImageCopy, SpareCopies};
-use crate::features::{backups, deployments, domains, split_brain};
+use crate::features::{backups, deployments, domains, split_brain, update_check};
 use crate::leader::Input;
 use crate::requests::git;
 use crate::state::State;
@@ -50,6 +50,7 @@ pub enum Lane {
     SplitBrain,
     AlertMonitor,
     Receiver(Name),
+    UpdateCheck,
     /// One for all repositories, because a small machine can build only one commit at a time.
     Repositories,
 }
@@ -78,6 +79,8 @@ impl Lane {
             Lane::AlertMonitor => Duration::from_secs(2),
             Lane::SpareCopies => Duration::from_secs(5),
             Lane::SplitBrain => Duration::from_secs(15),
+            // After an election, the nodes have to connect and report their images first.
+            Lane::UpdateCheck => Duration::from_secs(10),
             Lane::Prefetches
             | Lane::Prefetch(_)
             | Lane::Backups
@@ -132,6 +135,10 @@ impl Memory {
             (Lane::FloatingAddresses, has_addresses),
             (Lane::SplitBrain, may_be_split),
             (Lane::AlertMonitor, state.alerts().has_recipients()),
+            (
+                Lane::UpdateCheck,
+                update_check::due_in(state, now).is_some(),
+            ),
             (Lane::Repositories, !state.git().repositories.is_empty()),
         ] {
             if is_needed {
@@ -184,6 +191,10 @@ impl Memory {
                 Step::commit(changes.into_iter().map(Change::Alert))
             }
             Lane::Receiver(name) => self.delivery_step(view, name),
+            Lane::UpdateCheck => match update_check::due_in(state, view.now.wall) {
+                Some(Duration::ZERO) => Step::Start(Job::FindNewerImages),
+                pause => Step::Wait(pause),
+            },
             Lane::Repositories => self.repository_step(view),
         }
     }
@@ -244,6 +255,9 @@ impl Memory {
                 let delivery = self.deliveries.entry(name.clone()).or_default();
                 let pause = delivery.finish(notification.as_deref(), answer.is_ok());
                 Step::Report(delivery_ended(name, answer.err()), pause)
+            }
+            (Job::FindNewerImages, JobResult::NewerImages(found)) => {
+                Step::commit(update_check::record(state, found))
             }
             (
                 Job::LookAtRepository {

@@ -4,8 +4,9 @@
 use super::State;
 use super::outcome::{Conflict, Event, Outcome};
 use common::cluster::alert::{AlertStatus, Notification, Receiver, ReceiverKind};
+use common::image::ImageRef;
 use common::status::problem::ProblemKind;
-use common::{Name, Stamp};
+use common::{Name, Stamp, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,6 +25,24 @@ pub struct Alerts {
     /// The notifications that a receiver has not accepted yet, oldest first.
     pub outbox: VecDeque<Notification>,
     last_number: u64,
+    /// It is set while the daily check for newer images is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub update_check: Option<UpdateCheck>,
+}
+
+/// The result of the last check for newer images.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateCheck {
+    pub checked_at: WallTime,
+    /// The newest image of each outdated service, which needs no second notification.
+    pub announced: BTreeMap<Name, ImageRef>,
+}
+
+/// A newer image for a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageUpdate {
+    pub newest: ImageRef,
+    pub stack: Option<Name>,
 }
 
 /// What the receivers have got about a cause.
@@ -56,12 +75,19 @@ pub enum AlertChange {
         number: u64,
         receiver: Name,
     },
+    SetUpdateCheck {
+        is_on: bool,
+    },
+    /// Has the services that are outdated now.
+    UpdatesChecked {
+        updates: BTreeMap<Name, ImageUpdate>,
+    },
 }
 
 /// What a notification says.
 struct Message<'a> {
     status: AlertStatus,
-    /// The kind of the problem or event, such as `image-updated`.
+    /// The kind of the problem or event, such as `newer-image`.
     cause: &'a str,
     /// The object that it is about, such as the name of a service.
     subject: &'a str,
@@ -94,8 +120,22 @@ impl State {
             AlertChange::Delivered { number, receiver } => {
                 alerts.acknowledge(receiver, |it| it.number == *number);
             }
+            AlertChange::SetUpdateCheck { is_on } => {
+                alerts.update_check = is_on.then(UpdateCheck::default);
+            }
+            AlertChange::UpdatesChecked { updates } => alerts.announce(updates, now)?,
         }
         Ok(Event::AlertsChanged)
+    }
+}
+
+impl ImageUpdate {
+    /// Returns the command that applies the update.
+    fn command(&self, service: &Name) -> String {
+        match &self.stack {
+            Some(stack) => format!("skep up --pull    # in the directory of {stack}"),
+            None => format!("skep service update --pull always {service}"),
+        }
     }
 }
 
@@ -186,6 +226,44 @@ impl Alerts {
             command: "",
         };
         self.notify(&message, now);
+        Ok(())
+    }
+
+    /// Sends one notification about all images that the last check didn't find.
+    fn announce(
+        &mut self,
+        updates: &BTreeMap<Name, ImageUpdate>,
+        now: Stamp,
+    ) -> Result<(), Conflict> {
+        let check = self.update_check.as_mut().ok_or(Conflict::Outdated)?;
+
+        let mut news = Vec::new();
+        let mut commands = BTreeSet::new();
+        for (service, update) in updates {
+            if check.announced.get(service) != Some(&update.newest) {
+                news.push(format!("{service} ({})", update.newest.name()));
+                commands.insert(update.command(service));
+            }
+        }
+
+        let newest = updates
+            .iter()
+            .map(|(name, it)| (name.clone(), it.newest.clone()));
+        *check = UpdateCheck {
+            checked_at: now.wall,
+            announced: newest.collect(),
+        };
+
+        if !news.is_empty() {
+            let message = Message {
+                status: AlertStatus::Info,
+                cause: "newer-image",
+                subject: "",
+                text: &format!("a newer image is available for {}", news.join(", ")),
+                command: &Vec::from_iter(commands).join("\n"),
+            };
+            self.notify(&message, now);
+        }
         Ok(())
     }
 

@@ -694,7 +694,10 @@ fn of_alert(change: &AlertChange) -> Option<Entry> {
         } => event("remove", name.as_str()),
         AlertChange::Fire { cause, text, .. } => event("fire", cause.0.as_str()).with(text),
         AlertChange::Resolve { cause } => event("resolve", cause.0.as_str()).with(&cause.1),
-        AlertChange::Delivered { .. } => return None,
+        AlertChange::SetUpdateCheck { is_on } => {
+            event("update", "updates").with(if *is_on { "on" } else { "off" })
+        }
+        AlertChange::Delivered { .. } | AlertChange::UpdatesChecked { .. } => return None,
     })
 }
 

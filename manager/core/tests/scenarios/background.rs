@@ -1,8 +1,9 @@
 //! The rules that the driver has for all background work.
 
-use crate::world::World;
+use crate::world::{self, World};
 use common::backup::{BackupRepository, BackupSettings};
 use common::cluster::alert::{Receiver, ReceiverKind};
+use common::status::image::NewerImage;
 use common::{IdGen, NodeId};
 use manager_core::background::{Action, Context, Driver, Event, Job, JobResult, Lane};
 use manager_core::state::alerts::AlertChange;
@@ -19,7 +20,10 @@ struct Case {
 
 impl Case {
     fn new() -> Case {
-        let world = World::with_leader(3, 0);
+        Case::of(World::with_leader(3, 0))
+    }
+
+    fn of(world: World) -> Case {
         Case {
             driver: Driver::new(world.view().now.at),
             world,
@@ -28,8 +32,12 @@ impl Case {
     }
 
     fn add_heartbeat(&mut self, name: &str) -> Lane {
+        self.add_receiver(name, ReceiverKind::Heartbeat)
+    }
+
+    fn add_receiver(&mut self, name: &str, kind: ReceiverKind) -> Lane {
         let receiver = Receiver {
-            kind: ReceiverKind::Heartbeat,
+            kind,
             url: Default::default(),
             host: String::new(),
         };
@@ -88,6 +96,21 @@ impl Case {
             }
         }
         lanes
+    }
+
+    /// Ends a job, and commits what follows from its result.
+    fn finish(&mut self, lane: &Lane, result: JobResult) {
+        let view = self.world.view();
+        let ended = Event::JobEnded(result);
+        let action = self
+            .driver
+            .handle(lane.clone(), ended, view.state, view.now);
+        let Some(Action::Commit { changes, .. }) = action else {
+            panic!("there is nothing to commit: {action:?}");
+        };
+
+        self.world.commit(changes);
+        self.end(lane, Event::Committed);
     }
 
     fn end(&mut self, lane: &Lane, event: Event) {
@@ -161,4 +184,43 @@ fn a_job_that_the_state_has_overtaken_is_replaced() {
         panic!("{actions:?}");
     };
     assert_eq!(part.job.repository.location.to_string(), "/new");
+}
+
+#[test]
+fn each_newer_image_is_announced_once() {
+    const DAY: u64 = 86_400;
+    let mut case = Case::of(world::after("node a\nservice web replicas=1"));
+    // A clock that is still on the first day of 1970 makes no check due.
+    case.world.advance(Duration::from_secs(DAY));
+    case.add_receiver("phone", ReceiverKind::Ntfy);
+    let turn_on = AlertChange::SetUpdateCheck { is_on: true };
+    case.world.commit(vec![Change::Alert(turn_on)]);
+    case.after(0);
+
+    // `None` means that the registry doesn't answer.
+    for (newest, announcements) in [
+        (Some("a"), 1),
+        (Some("a"), 1),
+        (None, 1),
+        (Some("a"), 1),
+        (Some("b"), 2),
+    ] {
+        assert!(case.started_after(120).contains(&Lane::UpdateCheck));
+
+        let image = |digit: &str| format!("web:1@sha256:{}", digit.repeat(64)).parse();
+        let found = NewerImage {
+            service: "web".parse().expect("a name"),
+            current: image("0").expect("an image"),
+            newest: newest.map(|it| image(it).expect("an image")),
+            remark: None,
+        };
+        case.finish(&Lane::UpdateCheck, JobResult::NewerImages(vec![found]));
+
+        let outbox = case.world.state.alerts().outbox.iter();
+        assert_eq!(
+            outbox.filter(|it| it.cause == "newer-image").count(),
+            announcements
+        );
+        assert!(!case.started_after(DAY - 60).contains(&Lane::UpdateCheck));
+    }
 }

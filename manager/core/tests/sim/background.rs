@@ -204,7 +204,10 @@ impl World {
             }
             Job::AskForQuorum(_) => JobResult::WithQuorum(BTreeSet::new()),
             Job::Backup(_) | Job::LookAtRepository { .. } => return,
-            Job::Certificates { .. } | Job::ReplaceKeys(_) | Job::ProbeAddresses(_) => {
+            Job::Certificates { .. }
+            | Job::ReplaceKeys(_)
+            | Job::ProbeAddresses(_)
+            | Job::FindNewerImages => {
                 panic!("no simulated cluster needs {job:?}")
             }
         };

@@ -3,9 +3,12 @@
 use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use crate::features::error::{OperationError, OperationResult};
-use crate::features::registries;
+use crate::features::{commands, registries};
 use common::NodeId;
+use common::command::Risks;
 use common::image::ImageRef;
+use common::status::image::NewerImage;
+use manager_core::commands::{Caller, newer_images};
 use manager_core::requests::image_versions::{self, RegistryAnswer};
 use manager_core::state::lookup;
 use proto::v1::{self, frame, open_stream::Request};
@@ -16,6 +19,15 @@ pub(crate) async fn ask_registry(cluster: &ClusterHandle, image: &ImageRef) -> R
     answer.unwrap_or_else(|error| RegistryAnswer::Failed {
         reason: error.to_string(),
     })
+}
+
+/// Returns the services whose image has a newer version.
+pub(crate) async fn find_newer(cluster: &ClusterHandle) -> OperationResult<Vec<NewerImage>> {
+    let caller = Caller {
+        node: None,
+        risks: &Risks::Refuse,
+    };
+    commands::evaluate(cluster, caller, newer_images).await
 }
 
 /// Has a node pull an image with the cluster's login, as if a user had run `docker pull` there.

@@ -40,7 +40,7 @@ const LEFT_OUT: &[(&str, &str)] = &[
          prune, network create, network rm, network connect, network disconnect, \
          network prune, config create, config rm, secret create, secret rm, login, logout, \
          domain config, domain retry, address add, address rm, pull, image build, \
-         autolock, unlock, ca, alert add, alert rm, doctor",
+         autolock, unlock, ca, alert add, alert rm, alert updates, doctor",
     ),
     (
         "it asks for a further writer, or pauses one",

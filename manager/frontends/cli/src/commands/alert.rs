@@ -5,7 +5,7 @@ use crate::args::format::ListFormat;
 use crate::error::CliError;
 use crate::render::alerts;
 use crate::terminal::out;
-use clap::Subcommand;
+use clap::{ArgAction, Subcommand};
 use client::Client;
 use common::Name;
 use common::cluster::alert::ReceiverKind;
@@ -44,6 +44,16 @@ Examples:
         #[arg(value_name = "RECEIVER", required = true)]
         names: Vec<Name>,
     },
+    /// Check for newer images once a day, and notify the receivers
+    ///
+    /// Each new version is reported once, and nothing is updated automatically. `skep outdated`
+    /// checks right now, and `skep up --pull` applies the updates.
+    Updates {
+        /// Whether to check
+        #[arg(value_name = "on|off", value_parser = choice(&[("on", true), ("off", false)]))]
+        #[arg(action = ArgAction::Set)]
+        is_on: bool,
+    },
     /// Send a test message
     Test {
         /// Name of a receiver [default: all receivers]
@@ -78,6 +88,16 @@ pub(super) async fn run(client: &Client, command: AlertCommand) -> Result<(), Cl
             };
             client.execute(&command, Risks::Refuse).await?;
             out::lines(&names)
+        }
+        AlertCommand::Updates { is_on } => {
+            let command = Command::SetUpdateCheck { is_on };
+            client.execute(&command, Risks::Refuse).await?;
+
+            out::line(if is_on {
+                "skep checks for newer images now, and then once a day."
+            } else {
+                "skep no longer checks for newer images."
+            })
         }
         AlertCommand::Test { names } => {
             let tested = client.test_receivers(&names).await?;

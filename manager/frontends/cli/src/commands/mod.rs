@@ -100,7 +100,7 @@ enum Command {
     Install(install::InstallCommand),
     /// Print or replace the certificate authority (CA) of the cluster
     ///
-    /// Services keep running during a rotation. If one is in progress already, --rotate waits for
+    /// Services keep running during a rotation. If one is already in progress, --rotate waits for
     /// that one. After a theft, add --stolen, or use `skep node rm --stolen`.
     #[command(after_help = "\
 Examples:
@@ -203,6 +203,8 @@ Examples:
     #[command(subcommand)]
     Cron(cron::CronCommand),
     /// List the services whose image has a newer version
+    ///
+    /// `skep up --pull` applies the updates. To be notified of them, run `skep alert updates on`.
     Outdated {
         #[arg(long, default_value = "table", help = ListFormat::HELP)]
         format: ListFormat,
