@@ -609,6 +609,9 @@ impl Agent {
             Request::CreateVolume(request) => {
                 Answer::CreateVolume(subsystems.docker.clone(), Box::new(request.clone()))
             }
+            Request::VolumeSizes(request) => {
+                Answer::VolumeSizes(subsystems.docker.clone(), request.volumes.clone())
+            }
             Request::Backup(job) => {
                 let Ok(job) = job.clone().try_into() else {
                     return Answer::Unsupported;

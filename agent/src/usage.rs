@@ -6,6 +6,7 @@ pub(crate) mod machine;
 pub mod metrics;
 pub(crate) mod sampler;
 mod traffic;
+pub(crate) mod volumes;
 
 use crate::engine::host;
 use agent_core::container::ContainerId;

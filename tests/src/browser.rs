@@ -54,9 +54,10 @@ impl<'a> Browser<'a> {
 
     fn try_post(&self, path: &str, body: &Value) -> Value {
         let url = format!("{DRIVER}/{}{path}", self.session);
+        let curl = ["curl", "-s", "--json", "@-", &url];
         let answer = self
             .host
-            .run(&["curl", "-s", "--json", &body.to_string(), &url])
+            .run_with_input(&curl, body.to_string().as_bytes())
             .ok();
         serde_json::from_str::<Value>(&answer).expect("the driver sends JSON")["value"].take()
     }

@@ -6,7 +6,7 @@ use crate::agent::task_io::{TaskIo, TaskIoRequest};
 use crate::engine::docker::Docker;
 use crate::images::Images;
 use crate::replication::Backup;
-use crate::usage::Usage;
+use crate::usage::{self, Usage};
 use proto::v1::{frame, open_stream};
 use proto::{metadata::STREAM, v1, v1::dispatcher_client::DispatcherClient};
 use runtime::net::ConnectError;
@@ -49,6 +49,7 @@ pub(crate) enum Answer {
     Images(Box<Images>, Box<open_stream::Request>),
     TaskIo(TaskIo, Box<TaskIoRequest>),
     Usage(Usage, v1::UsageRequest),
+    VolumeSizes(Docker, Vec<String>),
     LoadHistory(v1::LoadHistory),
     RequestLog(v1::RequestLog),
     CreateVolume(Docker, Box<v1::CreateVolumeRequest>),
@@ -175,6 +176,9 @@ async fn run(
             Box::pin(task_io.answer(*request, from_manager, to_manager)).await
         }
         Answer::Usage(usage, request) => frame::Of::Usage(usage.measure(request).await),
+        Answer::VolumeSizes(docker, volumes) => {
+            frame::Of::VolumeSizes(Box::pin(usage::volumes::measure(&docker, volumes)).await)
+        }
         Answer::LoadHistory(history) => frame::Of::LoadHistory(history),
         Answer::RequestLog(log) => frame::Of::RequestLog(log),
         Answer::CreateVolume(docker, request) => {
@@ -223,6 +227,7 @@ async fn with_images(
         | Request::Ping(_)
         | Request::AccessTask(_)
         | Request::Usage(_)
+        | Request::VolumeSizes(_)
         | Request::LoadHistory(_)
         | Request::RequestLog(_)
         | Request::Backup(_)

@@ -4,17 +4,21 @@ use crate::cluster::ClusterHandle;
 use crate::cluster::node_streams::{NodeStreamError, StreamResult};
 use common::node::load::{HistoryPeriod, Load};
 use common::task::TaskState;
+use common::volume::VolumeKind;
 use common::{NodeId, ServiceId, TaskId};
 use futures_util::future::join_all;
 use manager_core::state::{State, lookup};
 use proto::convert::Malformed;
 use proto::v1::{self, frame, open_stream::Request};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const LIMIT: Duration = Duration::from_secs(1);
 /// The agents take two samples, half a second apart.
 const LIMIT_WITH_TASKS: Duration = Duration::from_secs(3);
+/// An agent gives up on a volume sooner, and reports the others.
+const LIMIT_FOR_VOLUMES: Duration = Duration::from_secs(40);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Detail {
@@ -94,6 +98,48 @@ async fn ask_node(
         task.placement.node() == Some(node)
     });
     Ok(usage)
+}
+
+/// Returns the sizes of the volumes whose primaries answer.
+pub(crate) async fn measure_volumes(cluster: &ClusterHandle) -> v1::VolumeSizes {
+    let mut by_primary: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+    for volume in cluster.state().volumes() {
+        if let Some(primary) = volume.primary_node()
+            && volume.name.kind() != VolumeKind::Device
+        {
+            by_primary
+                .entry(primary)
+                .or_default()
+                .push(volume.name.to_string());
+        }
+    }
+
+    let requests = by_primary
+        .into_iter()
+        .map(|(node, volumes)| measure_on(cluster, node, volumes));
+    let answers = join_all(requests).await.into_iter().flatten();
+
+    v1::VolumeSizes {
+        bytes: answers.flat_map(|it| it.bytes).collect(),
+    }
+}
+
+async fn measure_on(
+    cluster: &ClusterHandle,
+    node: NodeId,
+    volumes: Vec<String>,
+) -> Option<v1::VolumeSizes> {
+    let request = Request::VolumeSizes(v1::VolumeSizesRequest {
+        volumes: volumes.clone(),
+    });
+    let answer = timeout(LIMIT_FOR_VOLUMES, cluster.streams().ask(node, request)).await;
+    let Ok(Ok(Some(frame::Of::VolumeSizes(mut sizes)))) = answer else {
+        return None;
+    };
+
+    // A node may report only on its own volumes.
+    sizes.bytes.retain(|name, _| volumes.contains(name));
+    Some(sizes)
 }
 
 /// Returns the load over time. For a service, it is the sum over all nodes that respond.

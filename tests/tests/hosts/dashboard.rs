@@ -1,8 +1,11 @@
 //! The dashboard in Chromium. With `SKEP_SCREENSHOTS=FOLDER`, the test saves every page that it
-//! checks in that folder.
+//! checks in that folder. With `SKEP_AXE=FILE`, it also checks the accessibility of each page with
+//! that copy of `axe.min.js`, from the npm package axe-core.
 
 use crate::backups::in_volume;
 use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tests::browser::Browser;
 use tests::cluster::{
@@ -31,7 +34,7 @@ const STACK: &str = "services:
       replicas: 2
       update_config: {monitor: 2s}
       rollback_config: {monitor: 200ms}
-  mail: {image: box:1, command: [print, '<b>sent</b>', '500']}
+  mail: {image: box:1, command: [print, '<b>sent</b>', '3000']}
   report: {image: box:1, command: print done, x-schedule: '0 3 * * *'}
   db:
     image: tools:1
@@ -86,7 +89,7 @@ const FAULTS: &str = "({
 })";
 /// A full disk or a high load of the machine that runs the tests is a problem of the nodes.
 const PROBLEMS_BESIDE_NODES: &str =
-    "document.querySelectorAll('#problems h3:not(:has([href^=nodes]))').length";
+    "document.querySelectorAll('#problems h2:not(:has([href^=nodes]))').length";
 
 /// A browser that has logged in at the floating address.
 struct Visit<'a> {
@@ -94,13 +97,15 @@ struct Visit<'a> {
     browser: Browser<'a>,
     /// All paths of the dashboard follow this URL.
     base: String,
+    /// What axe has found on all pages so far.
+    violations: RefCell<BTreeSet<String>>,
 }
 
 fn screenshot_folder() -> Option<PathBuf> {
     std::env::var_os("SKEP_SCREENSHOTS").map(PathBuf::from)
 }
 
-fn login_url(host: &Host, flags: &[&str]) -> String {
+pub(crate) fn login_url(host: &Host, flags: &[&str]) -> String {
     text(&rows(host, &[&["dashboard"], flags].concat())[0], "URL").to_owned()
 }
 
@@ -131,6 +136,7 @@ impl Visit<'_> {
             for scheme in ["dark", "light"] {
                 self.browser.set_screen(screen, scheme);
                 assert_eq!(self.browser.evaluate(FAULTS), none, "{name} at {screen:?}");
+                self.run_axe(name);
 
                 if let Some(folder) = screenshot_folder() {
                     let file = format!("dashboard-{name}-{}-{scheme}.png", screen.0);
@@ -138,6 +144,21 @@ impl Visit<'_> {
                 }
             }
         }
+    }
+
+    fn run_axe(&self, page: &str) {
+        let Some(file) = std::env::var_os("SKEP_AXE") else {
+            return;
+        };
+        let axe = std::fs::read_to_string(file).expect("SKEP_AXE is a file");
+
+        let found = self.browser.evaluate(&format!(
+            "(() => {{ {axe}\n}}).call(window) ?? axe.run().then(result => result.violations
+                .flatMap(rule => rule.nodes.map(node => `${{rule.id}}: ${{node.target}}`)))"
+        ));
+        let found = found.as_array().expect("axe returns a list");
+        let mut violations = self.violations.borrow_mut();
+        violations.extend(found.iter().map(|it| format!("{page}: {it}")));
     }
 
     fn check_pages(&self, pages: Pages<'_>) {
@@ -163,6 +184,11 @@ impl Visit<'_> {
         self.plan("services: {web: {image: box:1, build: .}}");
         browser.wait_for_text("#review", "web is not built");
 
+        browser.paste_into("#env", "TAG=7");
+        self.plan("services: {web: {image: 'box:${TAG}'}}");
+        browser.wait_for_text("#review", "box:7");
+        browser.paste_into("#env", "");
+
         self.plan(STACK);
         browser.wait_for_text("#review", "+ shop_db");
         assert!(rows(manager, &["service", "ls"]).is_empty());
@@ -172,6 +198,25 @@ impl Visit<'_> {
         browser.wait_for_text("#services", "2 of 2");
         browser.wait_for_text("#data", " old)");
         assert_eq!(manager.shell("skep stack config shop").stdout, STACK);
+
+        // The page of the stack has the logs of all its services.
+        browser.wait_for_text("#logs", "shop_api");
+        browser.wait_for_text("#logs", "shop_mail");
+    }
+
+    fn keep_the_focus_during_an_update(&self, manager: &Host) {
+        const FOCUSED: &str = "document.activeElement.getAttribute('href')";
+        let browser = &self.browser;
+        self.open("/");
+        browser.evaluate("document.querySelector('#services [href$=shop_mail]').focus()");
+
+        manager
+            .shell("skep service create -q --name newcomer --replicas 0 box:1")
+            .ok();
+        browser.wait_for_text("#services", "newcomer");
+        assert_eq!(browser.evaluate(FOCUSED), "services/shop_mail");
+
+        manager.shell("skep service rm newcomer").ok();
     }
 
     fn diagnose_and_roll_back_an_update(&self, manager: &Host) {
@@ -191,7 +236,7 @@ impl Visit<'_> {
         browser.wait_for_text("#problems", "update of service shop_api has failed");
         browser.wait_for_text("h1", "attention");
         self.lab.wait_for("it is one problem", WAIT_LIMIT, || {
-            let all = browser.evaluate("document.querySelectorAll('#problems h3').length");
+            let all = browser.evaluate("document.querySelectorAll('#problems h2').length");
             let heading = browser.evaluate("document.querySelector('h1').innerText");
             let says_one = heading.to_string().contains("One thing needs attention");
 
@@ -230,6 +275,11 @@ impl Visit<'_> {
         manager.write_file("/root/compose.yml", STACK_WITH_FILES.as_bytes());
         let deploy = "echo hi >page; KEY=swordfish PASSWORD=hunter2 skep stack deploy -q notes";
         manager.shell(deploy).ok();
+
+        // Its data has neither a standby nor a backup, so the node has to measure it.
+        self.open("/data");
+        self.browser
+            .wait_for_text("tr:has([href$=notes_web]) .size", "KiB");
 
         self.open("/deploy/notes");
         let file = self
@@ -305,6 +355,16 @@ impl Visit<'_> {
     }
 }
 
+impl Drop for Visit<'_> {
+    fn drop(&mut self) {
+        let violations = self.violations.get_mut();
+        assert!(
+            violations.is_empty() || std::thread::panicking(),
+            "{violations:#?}"
+        );
+    }
+}
+
 /// Screenshots need some minutes of history.
 fn send_requests(host: &Host) {
     let waves = [2, 3, 8, 14, 20, 16, 9, 5, 4, 7];
@@ -357,11 +417,13 @@ fn a_stack_is_deployed_repaired_and_moved_in_the_browser() {
         lab: &lab,
         browser,
         base,
+        violations: RefCell::default(),
     };
     let browser = &visit.browser;
     visit.check_page("empty");
 
     visit.deploy_a_pasted_file(manager);
+    visit.keep_the_focus_during_an_update(manager);
     send_requests(manager);
     visit.check_pages(HEALTHY_PAGES);
     visit.diagnose_and_roll_back_an_update(manager);
@@ -515,6 +577,7 @@ fn data_gets_standbys_fails_over_and_is_restored_in_the_browser() {
         lab: &lab,
         browser,
         base: base.as_str().expect("a URL").to_owned(),
+        violations: RefCell::default(),
     };
     let browser = &visit.browser;
 

@@ -11,6 +11,7 @@ use common::status::Diagnosis;
 use common::status::problem::ClusterStatus;
 use common::status::usage::NodeUsage;
 use proto::v1::{self, read_load_history_request::Of};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// A part of the cluster's event log.
@@ -113,6 +114,12 @@ impl Client {
         let response = self.control().await?.read_usage(request).await?;
 
         Ok(convert_all(response.into_inner().nodes)?)
+    }
+
+    /// Returns the bytes on disk of each volume that its primary can measure in half a minute.
+    pub async fn measure_volumes(&self) -> Result<BTreeMap<String, u64>, Error> {
+        let response = self.control().await?.measure_volumes(v1::Empty {}).await?;
+        Ok(response.into_inner().bytes.into_iter().collect())
     }
 
     /// Returns the recent load of a node or a service, the newest sample first.

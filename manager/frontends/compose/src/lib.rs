@@ -35,8 +35,8 @@ pub mod spec;
 mod yaml;
 
 pub use load::{
-    Loaded, MAIN_FILES, Merged, ProjectName, add_default_files, load, load_stored, merge_only,
-    project_name,
+    Loaded, MAIN_FILES, Merged, ProjectName, add_default_files, load, load_pasted, load_stored,
+    merge_only, project_name,
 };
 pub use problem::{Problem, Problems};
 pub use request::{FileError, FileReader, Request, STANDARD_INPUT, Strictness};

@@ -5,7 +5,7 @@ pub(crate) mod hidden_values;
 mod stored;
 
 pub use default_files::{MAIN_FILES, add_default_files};
-pub use stored::load_stored;
+pub use stored::{load_pasted, load_stored};
 
 use crate::environment::Environment;
 use crate::model::Project;

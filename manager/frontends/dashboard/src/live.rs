@@ -1,6 +1,7 @@
 //! Server-sent events: the sections of a page that have changed, and new lines of logs.
 
 use crate::fields::Fields;
+use crate::logs::LogSubject;
 use crate::pages::{self, Cache, Page};
 use crate::session::Session;
 use crate::view::View;
@@ -31,6 +32,7 @@ struct Live {
     /// The sections that the browser has.
     sent: BTreeSet<String>,
     logs: Option<Logs>,
+    logged_services: Vec<String>,
     /// The number of lines that were sent since the last refresh.
     log_lines: usize,
 }
@@ -45,6 +47,7 @@ pub(crate) fn stream(session: Session, view: View, query: Fields) -> Response<Bo
         cache: Cache::default(),
         sent: BTreeSet::new(),
         logs: None,
+        logged_services: Vec::new(),
         log_lines: 0,
     };
     let events = stream::unfold(Box::new(live), |mut live| {
@@ -117,21 +120,31 @@ impl Live {
         self.sent = current;
 
         self.log_lines = 0;
-        if let View::Service(name) = &self.view
-            && self.logs.is_none()
-        {
-            let options = LogOptions {
-                follow: true,
-                tail: Some(LOG_LINES_PER_TASK),
-                ..LogOptions::default()
-            };
-            let targets = [name.to_string()];
-            self.logs = self.session.client.logs(&targets, &options).await.ok();
-            // The new stream repeats the last lines.
-            events += &event("clear-log", "");
+        if let Some(subject) = self.view.live_log() {
+            events += &self.follow_log(&subject).await.unwrap_or_default();
         }
 
         Some(events + &event("state", &self.session.take_stale_warning()))
+    }
+
+    /// Opens the log, unless it is open and has all services. Returns the events for the browser.
+    async fn follow_log(&mut self, subject: &LogSubject) -> Option<String> {
+        let client = &self.session.client;
+        let services = subject.services(client).await.ok()?;
+        if self.logs.is_some() && services == self.logged_services {
+            return None;
+        }
+
+        let options = LogOptions {
+            follow: true,
+            tail: Some(LOG_LINES_PER_TASK),
+            ..LogOptions::default()
+        };
+        self.logs = client.logs(&services, &options).await.ok();
+        self.logged_services = services;
+
+        // The new stream repeats the last lines.
+        Some(event("clear-log", ""))
     }
 }
 

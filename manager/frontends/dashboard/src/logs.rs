@@ -1,4 +1,4 @@
-//! Searches and downloads the log of a service.
+//! Searches and downloads the log of a service or a stack.
 
 use crate::error::PageError;
 use crate::fields::Fields;
@@ -19,6 +19,13 @@ const FOUND_LINES_MAX: usize = 500;
 const LINE_BYTES_MAX: usize = 2_000;
 const SEARCH_LIMIT: Duration = Duration::from_secs(5);
 
+/// Whose log a page shows. That of a stack merges those of its services.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum LogSubject {
+    Service(Name),
+    Stack(Name),
+}
+
 /// Which lines a visitor wants. `live.js` applies the same filter to the lines that it has.
 pub(crate) struct Filter {
     /// The text is in lower case.
@@ -33,6 +40,27 @@ pub(crate) struct Found {
     pub(crate) count: usize,
     /// All nodes have sent their lines in time.
     pub(crate) is_complete: bool,
+}
+
+impl LogSubject {
+    pub(crate) fn name(&self) -> &Name {
+        match self {
+            LogSubject::Service(name) | LogSubject::Stack(name) => name,
+        }
+    }
+
+    pub(crate) async fn services(&self, client: &Client) -> Result<Vec<String>, client::Error> {
+        match self {
+            LogSubject::Service(name) => Ok(vec![name.to_string()]),
+            LogSubject::Stack(name) => {
+                let services = client.stack_services(name).await?;
+                Ok(services
+                    .iter()
+                    .map(|it| it.service.spec.name.to_string())
+                    .collect())
+            }
+        }
+    }
 }
 
 impl Filter {
@@ -67,7 +95,7 @@ pub(crate) fn shorten(line: &mut LogLine) {
 
 pub(crate) async fn search(
     client: &Client,
-    service: &Name,
+    services: &[String],
     filter: &Filter,
 ) -> Result<Found, PageError> {
     let options = LogOptions {
@@ -76,7 +104,7 @@ pub(crate) async fn search(
         since_seconds: Some(1),
         ..LogOptions::default()
     };
-    let mut stream = client.logs(&[service.to_string()], &options).await?;
+    let mut stream = client.logs(services, &options).await?;
 
     let mut lines: Vec<LogLine> = Vec::new();
     let mut count = 0;
@@ -107,12 +135,11 @@ pub(crate) async fn search(
 /// Streams all lines that pass the filter. Each begins with its time, so `sort` merges the tasks.
 pub(crate) async fn download(
     client: &Client,
-    service: &Name,
+    subject: &LogSubject,
     filter: Filter,
 ) -> Result<Response<Body>, PageError> {
-    let logs = client
-        .logs(&[service.to_string()], &LogOptions::default())
-        .await?;
+    let services = subject.services(client).await?;
+    let logs = client.logs(&services, &LogOptions::default()).await?;
 
     let frames = stream::unfold(Some((logs, filter)), |reading| {
         Box::pin(async move {
@@ -143,7 +170,7 @@ pub(crate) async fn download(
     });
 
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
-    let attachment = format!("attachment; filename={service}.log");
+    let attachment = format!("attachment; filename={}.log", subject.name());
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,

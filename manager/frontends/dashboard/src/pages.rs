@@ -56,14 +56,14 @@ impl Page<'_> {
 
         match view {
             View::Overview => Box::pin(overview::sections(self)).await,
-            View::Data => Box::pin(data::sections(session)).await,
+            View::Data => Box::pin(data::sections(self)).await,
             View::Domains => Box::pin(domains::sections(self)).await,
             View::Images => Box::pin(images::sections(session)).await,
             View::Schedules => Box::pin(schedules::sections(session)).await,
             View::Alerts => Box::pin(alerts::sections(session)).await,
             View::Events => Box::pin(events::sections(session)).await,
             View::Service(name) => Box::pin(service::sections(self, name)).await,
-            View::Logs(name) => Box::pin(logs::sections(self, name)).await,
+            View::Logs(subject) => Box::pin(logs::sections(self, subject)).await,
             View::Node(name) => Box::pin(node::sections(self, name)).await,
             View::Stack(name) => Box::pin(stack::sections(self, name)).await,
             View::Deploy(stack) => Box::pin(editor::sections(session, stack.as_ref())).await,

@@ -180,8 +180,8 @@ impl Server {
         }
 
         match View::of(path).ok_or(PageError::NoSuchPage)? {
-            View::Logs(service) if query.has("download") => {
-                logs::download(&session.client, &service, logs::Filter::of(&query)).await
+            View::Logs(subject) if query.has("download") => {
+                logs::download(&session.client, &subject, logs::Filter::of(&query)).await
             }
             view => {
                 let document =
@@ -208,7 +208,7 @@ impl Server {
 
         session.require_admin()?;
         match View::of(path).ok_or(PageError::NoSuchPage)? {
-            View::Deploy(_) => Ok(self.deploy(session, &form).await),
+            View::Deploy(_) => Box::pin(self.deploy(session, &form)).await,
             view => Box::pin(self.act(session, &view, &form)).await,
         }
     }
@@ -229,14 +229,19 @@ impl Server {
         Ok(self.page(session, view.title(), &content))
     }
 
-    async fn deploy(&self, session: &Session, form: &Fields) -> Response<Body> {
-        match deploy::submit(&session.client, form).await {
+    async fn deploy(&self, session: &Session, form: &Fields) -> Result<Response<Body>, PageError> {
+        let draft = Draft::of(&session.client, form).await?;
+
+        Ok(match deploy::submit(&session.client, &draft, form).await {
             Outcome::Deployed(stack) => self.redirect(&View::Stack(stack)),
-            Outcome::Reviewed(review) => {
-                let editor = pages::editor(session, &Draft::of(form), &review);
-                self.page(session, "Deploy", &editor)
+            Outcome::UpToDate(stack) => {
+                let lines = [format!("{stack} already runs the newest images.")];
+                self.page(session, "Up to date", &pages::message("Up to date", &lines))
             }
-        }
+            Outcome::Reviewed(review) => {
+                self.page(session, "Deploy", &pages::editor(session, &draft, &review))
+            }
+        })
     }
 
     fn page(&self, session: &Session, title: &str, content: &Markup) -> Response<Body> {

@@ -1,5 +1,6 @@
 //! The pages that exist, and their paths.
 
+use crate::logs::LogSubject;
 use common::Name;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,8 +13,8 @@ pub(crate) enum View {
     Alerts,
     Events,
     Service(Name),
-    /// A search in the log of a service.
-    Logs(Name),
+    /// A search in a log.
+    Logs(LogSubject),
     Node(Name),
     Stack(Name),
     /// The editor for a new stack, or for the file of an existing one.
@@ -34,7 +35,8 @@ impl View {
     pub(crate) fn of(path: &str) -> Option<View> {
         let view = match path.split('/').collect::<Vec<_>>()[..] {
             ["", "services", name] => View::Service(name.parse().ok()?),
-            ["", "logs", name] => View::Logs(name.parse().ok()?),
+            ["", "logs", name] => View::Logs(LogSubject::Service(name.parse().ok()?)),
+            ["", "stack-logs", name] => View::Logs(LogSubject::Stack(name.parse().ok()?)),
             ["", "nodes", name] => View::Node(name.parse().ok()?),
             ["", "stacks", name] => View::Stack(name.parse().ok()?),
             ["", "deploy"] => View::Deploy(None),
@@ -56,7 +58,8 @@ impl View {
                 format!("/{}", self.title().to_lowercase())
             }
             View::Service(name) => format!("/services/{name}"),
-            View::Logs(name) => format!("/logs/{name}"),
+            View::Logs(LogSubject::Service(name)) => format!("/logs/{name}"),
+            View::Logs(LogSubject::Stack(name)) => format!("/stack-logs/{name}"),
             View::Node(name) => format!("/nodes/{name}"),
             View::Stack(name) => format!("/stacks/{name}"),
             View::Deploy(None) => "/deploy".to_owned(),
@@ -74,9 +77,19 @@ impl View {
             View::Alerts => "Alerts",
             View::Events => "Events",
             View::Deploy(_) => "Deploy",
-            View::Service(name) | View::Logs(name) | View::Node(name) | View::Stack(name) => {
-                name.as_str()
-            }
+            View::Logs(subject) => subject.name().as_str(),
+            View::Service(name) | View::Node(name) | View::Stack(name) => name.as_str(),
+        }
+    }
+
+    /// Returns the log that the page follows.
+    pub(crate) fn live_log(&self) -> Option<LogSubject> {
+        if let View::Service(name) = self {
+            Some(LogSubject::Service(name.clone()))
+        } else if let View::Stack(name) = self {
+            Some(LogSubject::Stack(name.clone()))
+        } else {
+            None
         }
     }
 

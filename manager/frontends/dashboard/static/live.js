@@ -26,9 +26,9 @@ function parse(html) {
 }
 
 function showLocalTimes(root) {
-  for (const time of root.querySelectorAll("time")) {
-    const style = TIME_STYLES[time.dataset.style];
-    time.textContent = new Date(time.dateTime).toLocaleString([], style);
+  for (const element of root.querySelectorAll("time, option[data-time]")) {
+    const time = new Date(element.dateTime ?? element.dataset.time);
+    element.textContent = time.toLocaleString([], TIME_STYLES[element.dataset.style]);
   }
 }
 
@@ -54,6 +54,28 @@ function keepInput(old, section) {
   }
 }
 
+// Names a control by what it does, since its label and its position can change.
+function purposeOf(control) {
+  const fields = control.form?.querySelectorAll("input[type=hidden]") ?? [];
+  const values = [...fields].map((it) => it.value);
+  return [control.getAttribute("href"), control.name, control.closest("details")?.id, ...values].join();
+}
+
+// The keyboard focus stays on the same control. If that is gone, it stays in the section, and never
+// moves to the button of another object.
+function replaceKeepingFocus(old, section) {
+  const focused = document.activeElement;
+  if (!old.contains(focused)) return old.replaceWith(section);
+
+  const alike = (root) =>
+    [...root.querySelectorAll(focused.tagName)].filter((it) => purposeOf(it) === purposeOf(focused));
+  const successor = alike(section)[alike(old).indexOf(focused)] ?? section;
+
+  old.replaceWith(section);
+  if (successor === section) section.tabIndex = -1;
+  successor.focus({ preventScroll: true });
+}
+
 function replace(section) {
   const old = document.getElementById(section.id);
   postponed.delete(section.id);
@@ -64,7 +86,7 @@ function replace(section) {
 
   showLocalTimes(section);
   keepInput(old, section);
-  if (!old.isEqualNode(section)) old.replaceWith(section);
+  if (!old.isEqualNode(section)) replaceKeepingFocus(old, section);
 }
 
 // --- The log

@@ -92,6 +92,8 @@ table::calls! {
 
         read_usage(ReadUsageRequest) -> ReadUsageResponse
             = usage::read, Users, Leader, OnlyReads;
+        measure_volumes(Empty) -> VolumeSizes
+            = usage::measure_volumes, Users, Leader, OnlyReads;
         read_load_history(ReadLoadHistoryRequest) -> LoadHistory
             = usage::history, Users, Leader, OnlyReads;
         list_events(ListEventsRequest) -> ListEventsResponse

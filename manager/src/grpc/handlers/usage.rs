@@ -19,6 +19,10 @@ pub(crate) async fn read(
     Ok(v1::ReadUsageResponse { nodes })
 }
 
+pub(crate) async fn measure_volumes(call: &Context, _: v1::Empty) -> Reply<v1::VolumeSizes> {
+    Ok(usage::measure_volumes(call.cluster()).await)
+}
+
 pub(crate) async fn history(
     call: &Context,
     request: v1::ReadLoadHistoryRequest,

@@ -1,5 +1,5 @@
-//! A Compose file that a user has pasted or edited. It has no directory and no other files, and
-//! its variables have the values of the last deployment.
+//! A Compose file that a user has pasted or edited. It has no directory, and no other file than a
+//! pasted `.env`. Variables that this doesn't set have the values of the last deployment.
 
 use super::{DeployOptions, PreparedStack, Purpose};
 use crate::connection::Client;
@@ -10,12 +10,22 @@ use common::stack::ComposeFile;
 use compose::Loaded;
 use compose::model::Content;
 use std::collections::BTreeMap;
+use std::fmt;
 
-/// A Compose file that a user has pasted or edited. It has no directory and no other files.
-#[derive(Debug, Clone)]
+/// A Compose file that a user has pasted or edited.
+#[derive(Clone)]
 pub struct PastedFile {
     pub stack: Name,
     pub text: String,
+    /// The content of its `.env`, which may be empty.
+    pub env_file: String,
+}
+
+/// Leaves out the texts, which may contain passwords.
+impl fmt::Debug for PastedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("PastedFile").field(&self.stack).finish()
+    }
 }
 
 impl Client {
@@ -31,7 +41,7 @@ impl Client {
             variables: self.deployed_variables(&file.stack).await?,
             commit: None,
         };
-        let loaded = compose::load_stored(file.stack.as_str(), &edited)
+        let loaded = compose::load_pasted(file.stack.as_str(), &edited, &file.env_file)
             .map_err(|it| self.compose_error(it))?;
 
         self.report_compose_warnings(&loaded.warnings);

@@ -7,13 +7,14 @@ use crate::connection::Client;
 use crate::connection::address::Address;
 use crate::error::Error;
 use crate::event::Event;
+use crate::spec_diff;
 use common::command::{Command, Receipt, Reply, Risks, StackRequest};
 use common::config::{ConfigKind, NewConfig};
 use common::container::ImageShare;
 use common::image::{ImageRef, ResolveImage};
 use common::service::placeholder::secrets::Variables;
 use common::stack::git::GitDeployment;
-use common::stack::{NetworkPlan, ServicePlan, StackSpec};
+use common::stack::{NetworkPlan, PlannedAction, PlannedNetwork, ServicePlan, StackSpec};
 use common::status::VolumeLocation;
 use common::status::stack::PlanView;
 use common::{Name, NodeId};
@@ -77,6 +78,27 @@ pub struct StackPlan {
 pub struct Accepted {
     pub plan: StackPlan,
     pub deployment: Deployment,
+}
+
+impl StackPlan {
+    /// Whether each service stays as it is, or only gets another image.
+    pub fn changes_only_images(&self) -> bool {
+        let keeps_all_but_image = |it: &ServicePlan| match &it.action {
+            PlannedAction::Keep | PlannedAction::Orphan => true,
+            PlannedAction::Update { old, new, .. } => {
+                let differences = spec_diff::differences(old, new);
+                differences.iter().all(|it| it.field() == "image")
+            }
+            PlannedAction::Create { .. } | PlannedAction::Remove { .. } => false,
+        };
+
+        self.new_configs.is_empty()
+            && self
+                .networks
+                .iter()
+                .all(|it| it.action == PlannedNetwork::Keep)
+            && self.services.iter().all(keeps_all_but_image)
+    }
 }
 
 impl Default for DeployOptions {

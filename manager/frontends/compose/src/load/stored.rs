@@ -7,6 +7,7 @@ use super::hidden_values::{HiddenValues, ends_name};
 use super::{Loaded, SecretVariables, load_with};
 use crate::inline_secrets::may_reveal_secret;
 use crate::model::Content;
+use crate::passes::dotenv;
 use crate::problem::{Fault, Problems, Report, quote};
 use crate::request::{FileError, FileReader, Request, Strictness};
 use crate::spec::STACKS_DIRECTORY;
@@ -19,40 +20,56 @@ use std::path::{Path, PathBuf};
 
 const FILE_NAME: &str = "compose.yml";
 
-/// A directory with nothing but one file.
-struct OnlyFile<'a> {
-    path: PathBuf,
+/// A directory with nothing but a Compose file, and perhaps its `.env`.
+struct TwoFiles<'a> {
+    directory: PathBuf,
     text: &'a str,
+    env_file: &'a str,
 }
 
-impl FileReader for OnlyFile<'_> {
+impl FileReader for TwoFiles<'_> {
     fn is_project_trusted(&self) -> bool {
         false
     }
 
     fn read(&self, path: &Path, _: usize) -> Result<Vec<u8>, FileError> {
-        if path == self.path {
+        if path == self.directory.join(FILE_NAME) {
             Ok(self.text.into())
+        } else if path == self.directory.join(".env") && !self.env_file.is_empty() {
+            Ok(self.env_file.into())
         } else {
             Err(FileError::Missing)
         }
     }
 }
 
-/// Loads a file that the cluster has kept, or that a user has edited or pasted. A variable without
-/// a value is an error, because a blank string could replace a password.
+/// Loads a file that the cluster has kept. A variable without a value is an error, because a blank
+/// string could replace a password.
 pub fn load_stored(stack: &str, file: &ComposeFile) -> Result<Loaded, Problems> {
+    load_pasted(stack, file, "")
+}
+
+/// Like [`load_stored`], with the content of a `.env` file. Its variables replace the stored ones.
+pub fn load_pasted(stack: &str, file: &ComposeFile, env_file: &str) -> Result<Loaded, Problems> {
     // Its relative paths become data there, as in a deployment from a laptop.
     let directory = Path::new(STACKS_DIRECTORY).join(stack);
-    let files = OnlyFile {
-        path: directory.join(FILE_NAME),
+    let files = TwoFiles {
+        directory: directory.clone(),
         text: &file.text,
+        env_file,
     };
+
+    // The stored variables play the part of the shell's, which would take precedence.
+    let mut environment = file.variables.clone();
+    for name in dotenv::assigned_names(env_file) {
+        environment.remove(&name);
+    }
+
     let request = Request {
         files: vec![FILE_NAME.into()],
         current_directory: directory,
         project_directory: None,
-        environment: file.variables.clone(),
+        environment,
         env_files: Vec::new(),
         profiles: Vec::new(),
         services: Vec::new(),
@@ -64,7 +81,7 @@ pub fn load_stored(stack: &str, file: &ComposeFile) -> Result<Loaded, Problems> 
     let report = Report::default();
     for (name, at) in &loaded.unset_variables {
         let text = format!("the cluster has no value of the variable {}", quote(name));
-        let hint = "write the value in its place, or run `skep stack deploy` beside your `.env`";
+        let hint = "set it in `.env`, or write the value in its place";
         report.error(Fault::new(*at, text).hint(hint));
     }
     loaded.finish(report)?;

@@ -49,6 +49,21 @@ pub(crate) fn parse(
     reader.run(text)
 }
 
+/// Returns the variables that get a value. A malformed file has none, and [`parse`] says why.
+pub(crate) fn assigned_names(text: &str) -> impl Iterator<Item = String> {
+    let unread = Report::default();
+    let parsed = parse(
+        SourceId::default(),
+        text.as_bytes(),
+        Format::Compose,
+        &|_| None,
+        &unread,
+    );
+
+    let assignments = parsed.unwrap_or_default().into_iter();
+    assignments.filter_map(|(name, value)| value.and(Some(name)))
+}
+
 struct Reader<'a> {
     file: SourceId,
     format: Format,

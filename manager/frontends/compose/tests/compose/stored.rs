@@ -91,3 +91,25 @@ fn a_merged_file_keeps_the_variables_of_the_original() {
     let text = "services: {db: {image: 'db:${TAG:-old}', env_file: db.env}}";
     assert!(stored(text).variables.contains_key("TAG"));
 }
+
+#[test]
+fn a_pasted_env_file_replaces_only_the_variables_that_it_sets() {
+    let file = ComposeFile {
+        text: "services: {web: {image: 'app:${TAG}', hostname: $HOST, env_file: .env}}".to_owned(),
+        variables: [("TAG", "1"), ("HOST", "kept")]
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        commit: None,
+    };
+
+    let loaded = compose::load_pasted("demo", &file, "export TAG=2\n").unwrap();
+    let rendered = loaded.render_portable();
+    assert!(
+        rendered.contains("app:2") && rendered.contains("kept"),
+        "{rendered}"
+    );
+    assert!(
+        rendered.contains("TAG:") && !rendered.contains("HOST"),
+        "{rendered}"
+    );
+}

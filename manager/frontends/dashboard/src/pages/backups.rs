@@ -50,7 +50,7 @@ fn list(position: usize, snapshots: &[&BackupView]) -> Markup {
         details id={ "backups-" (position) } {
             summary { (widgets::counted(snapshots.len(), "backup")) }
             @for it in snapshots.iter().take(ROWS_MAX) {
-                p { (rfc3339(it.time)) " " span.muted { (display_bytes(it.size_bytes)) } }
+                p { (widgets::time(it.time, "date")) " " span.muted { (display_bytes(it.size_bytes)) } }
             }
             (widgets::more(snapshots.len(), ROWS_MAX))
         }
@@ -65,7 +65,9 @@ fn restore_button(volume: &VolumeView, snapshots: &[&BackupView]) -> Option<Butt
     let choices = html! {
         select name="snapshot" aria-label="Backup" {
             @for it in snapshots.iter().take(ROWS_MAX) {
-                option value=(it.id) { (rfc3339(it.time)) }
+                option value=(it.id) data-time=(rfc3339(it.time)) data-style="date" {
+                    (rfc3339(it.time))
+                }
             }
         }
         select name="node" aria-label="Node" {

@@ -1,12 +1,15 @@
 //! Answers for which the leader must ask the nodes, or compute much. An open page reuses them for a
 //! while.
 
-use client::LastLines;
+use client::{Client, LastLines};
 use common::TaskId;
 use common::forecast::Forecast;
 use common::node::load::Load;
 use common::status::network::AddressView;
 use common::status::usage::NodeUsage;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -25,6 +28,16 @@ pub(crate) struct Cache {
     pub(super) addresses: Cached<Vec<AddressView>>,
     /// The lines are those of these tasks.
     pub(super) last_lines: (Vec<TaskId>, Cached<LastLines>),
+    pub(super) volume_sizes: VolumeSizes,
+}
+
+/// The bytes in each volume. Measuring them is hard on a disk, so an open page does it only once.
+#[derive(Default)]
+pub(super) enum VolumeSizes {
+    #[default]
+    Wanted,
+    Measuring(BoxFuture<'static, BTreeMap<String, u64>>),
+    Known(BTreeMap<String, u64>),
 }
 
 pub(super) struct Cached<T> {
@@ -41,6 +54,29 @@ impl Cache {
             usage: Cached::with_limit(Duration::ZERO),
             addresses: Cached::with_limit(FIRST_PAINT_LIMIT),
             last_lines: (Vec::new(), Cached::with_limit(FIRST_PAINT_LIMIT)),
+            volume_sizes: VolumeSizes::Known(BTreeMap::new()),
+        }
+    }
+}
+
+impl VolumeSizes {
+    /// Returns no sizes while the nodes are measuring. A later update of the page gets them.
+    pub(super) async fn get(&mut self, client: &Client) -> BTreeMap<String, u64> {
+        if let VolumeSizes::Wanted = self {
+            let client = client.clone();
+            let measure = async move { client.measure_volumes().await.unwrap_or_default() };
+            *self = VolumeSizes::Measuring(measure.boxed());
+        }
+
+        if let VolumeSizes::Measuring(measure) = self
+            && let Ok(sizes) = tokio::time::timeout(FIRST_PAINT_LIMIT, measure).await
+        {
+            *self = VolumeSizes::Known(sizes);
+        }
+
+        match self {
+            VolumeSizes::Known(sizes) => sizes.clone(),
+            VolumeSizes::Wanted | VolumeSizes::Measuring(_) => BTreeMap::new(),
         }
     }
 }

@@ -2,23 +2,27 @@
 
 use super::forms::Button;
 use super::widgets::{self, ROWS_MAX, Tone, badge, counted, prose};
-use super::{Sections, backups, snapshots};
+use super::{Page, Sections, backups, snapshots};
 use crate::actions::Action;
 use crate::session::Session;
 use client::volume_summary as summary;
 use common::formats::text::joined;
+use common::formats::units::display_bytes;
 use common::status::backup::BackupStatus;
 use common::status::volume::{CopyHealth, CopyView, VolumeAction, VolumeView};
 use maud::{Markup, html};
+use std::collections::BTreeMap;
 
-const HEADS: [&str; 6] = ["Volume", "Primary", "Standby", "~Backup", "~Size>", ""];
+const HEADS: [&str; 6] = ["Volume", "Primary", "Standby", "~Backup", "Size>", ""];
 
-pub(super) async fn sections(session: &Session) -> Sections {
+pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
+    let session = page.session;
     let client = &session.client;
     let volumes = client.volumes(&[]).await?;
+    let sizes = page.cache.volume_sizes.get(client).await;
 
     let backups = client.backup_status_if_set_up().await?;
-    let table = table(session, &volumes);
+    let table = table(session, &volumes, &sizes);
     let saved = backups.as_ref().map_or(&[][..], |it| &it.snapshots);
 
     Ok(vec![
@@ -45,24 +49,34 @@ pub(super) async fn sections(session: &Session) -> Sections {
 pub(super) fn of_services(session: &Session, volumes: &[VolumeView]) -> Markup {
     html! {
         section #data {
-            @if let Some(table) = table(session, volumes) {
+            @if let Some(table) = table(session, volumes, &BTreeMap::new()) {
                 h2 { a href="data" { "Data" } } (table)
             }
         }
     }
 }
 
-fn table(session: &Session, volumes: &[VolumeView]) -> Option<Markup> {
+fn table(
+    session: &Session,
+    volumes: &[VolumeView],
+    sizes: &BTreeMap<String, u64>,
+) -> Option<Markup> {
     let volumes: Vec<&VolumeView> = volumes.iter().filter(|it| it.primary().is_some()).collect();
     if volumes.is_empty() {
         return None;
     }
 
-    let rows = html! { @for it in volumes.iter().take(ROWS_MAX) { (row(session, it)) } };
+    let rows = html! {
+        @for it in volumes.iter().take(ROWS_MAX) {
+            (row(session, it, sizes.get(&it.name).copied()))
+        }
+    };
     Some(html! { (widgets::table(&HEADS, &rows)) (widgets::more(volumes.len(), ROWS_MAX)) })
 }
 
-fn row(session: &Session, volume: &VolumeView) -> Markup {
+fn row(session: &Session, volume: &VolumeView, measured_bytes: Option<u64>) -> Markup {
+    let measured = measured_bytes.map(|it| display_bytes(it).to_string());
+    let size = measured.or_else(|| summary::size(volume));
     let last_backup = summary::last_backup(volume).to_lowercase();
     let activities = volume.copies.iter().map(|it| &it.activity);
     let remarks = activities
@@ -80,11 +94,11 @@ fn row(session: &Session, volume: &VolumeView) -> Markup {
                 @if volume.copies.is_empty() { span.muted { "no standby" } }
                 @else {
                     span class={ "dot " (tone(&volume.copies).class()) } {} (summary::standbys(volume))
-                    @if volume.is_failover_automatic { p.muted.text { "takes over by itself" } }
+                    @if volume.is_failover_automatic { p.muted.text { "takes over automatically" } }
                 }
             }
             td.wide.muted { @if last_backup.is_empty() { "no backup" } @else { (last_backup) } }
-            td.wide.end.muted { (summary::size(volume).unwrap_or_default()) }
+            td.end.muted.size { (size.unwrap_or_default()) }
             td {
                 div.actions {
                     @if volume.can_add_standby {

@@ -47,13 +47,16 @@ pub(crate) fn editor(session: &Session, draft: &Draft, review: &Review) -> Marku
                 input name="stack" value=(draft.stack) placeholder="Name of the stack" aria-label="Name of the stack"
                     required autocapitalize="off" autocomplete="off";
                 label {
-                    input type="checkbox" name="prune" checked[draft.prunes]; " Remove services that the file lacks"
+                    input type="checkbox" name="prune" checked[draft.prunes]; " Remove services that aren't in the file"
                 }
+                label { input type="checkbox" name="pull" checked[draft.pulls]; " Pull the newest images" }
             }
             // Browsers drop the first line break in this element.
             textarea name="file" placeholder=(EXAMPLE) aria-label="Compose file" required wrap="off"
                 autocapitalize="off" spellcheck="false" { "\n" (draft.text) }
-            p.muted { (prose("A variable such as `${PASSWORD}` keeps the value of the last deployment.")) }
+            label for="env" { (prose("`.env` (optional). A variable that you leave out keeps its deployed value.")) }
+            textarea #env name="env" rows="4" placeholder="DB_PASSWORD=…" wrap="off"
+                autocapitalize="off" autocomplete="off" spellcheck="false" { "\n" (draft.env_file) }
 
             div #review {
                 @for it in &review.errors { p.problem.bad { (prose(it)) } }

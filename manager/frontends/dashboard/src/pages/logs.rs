@@ -1,33 +1,39 @@
-//! The live log on the page of a service, and the page that searches it.
+//! The live log on the page of a service or a stack, and the page that searches it.
 
 use super::widgets::{ROWS_MAX, counted, link};
 use super::{Page, Sections};
 use crate::fields::Fields;
-use crate::logs::{self, Filter, SEARCHED_LINES_PER_TASK};
+use crate::logs::{self, Filter, LogSubject, SEARCHED_LINES_PER_TASK};
+use crate::view::View;
 use client::{LogLine, LogSource};
-use common::Name;
 use common::status::TaskView;
 use common::task::Slot;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
 /// The lines are not part of the sections, so that an update does not replace them.
-pub(super) fn live(service: &Name, tasks: &[TaskView]) -> [Markup; 2] {
+pub(super) fn live(subject: &LogSubject, tasks: &[TaskView]) -> [Markup; 2] {
     [
-        html! { section #log-filter { h2 { "Log" } (filter(service, tasks, &Fields::default())) } },
-        html! { section #logs { div.log.tall data-filtered {} } },
+        html! { section #log-filter { h2 { "Log" } (filter(subject, tasks, &Fields::default())) } },
+        html! { section #logs { div.log.tall data-filtered tabindex="0" role="log" aria-label="Log" aria-live="off" {} } },
     ]
 }
 
-pub(super) async fn sections(page: &mut Page<'_>, service: &Name) -> Sections {
+pub(super) async fn sections(page: &mut Page<'_>, subject: &LogSubject) -> Sections {
     let client = &page.session.client;
-    let tasks = client.tasks(&[service.to_string()]).await?.value;
-    let found = logs::search(client, service, &Filter::of(page.query)).await?;
+    let services = subject.services(client).await?;
+    let tasks = client.tasks(&services).await?.value;
+    let found = logs::search(client, &services, &Filter::of(page.query)).await?;
+
+    let owner = match subject {
+        LogSubject::Service(name) => link("services", name),
+        LogSubject::Stack(name) => link("stacks", name),
+    };
 
     Ok(vec![
         html! {
             section #head {
-                h1 { "Log of " (link("services", service)) }
+                h1 { "Log of " (owner) }
                 p.facts {
                     span {
                         (counted(found.count, "line")) " among the last " (SEARCHED_LINES_PER_TASK) " of each task"
@@ -36,25 +42,35 @@ pub(super) async fn sections(page: &mut Page<'_>, service: &Name) -> Sections {
                         }
                     }
                     @if !found.is_complete {
-                        span.bad { "The search has ended early, so lines may be missing." }
+                        span.bad { "The search ended early, so lines may be missing." }
                     }
                 }
             }
         },
-        html! { section #log-filter { (filter(service, &tasks, page.query)) } },
-        html! { section #logs { div.log.full { @for line in &found.lines { (log_line(line)) } } } },
+        html! { section #log-filter { (filter(subject, &tasks, page.query)) } },
+        html! {
+            section #logs {
+                div.log.full tabindex="0" role="log" aria-label="Log" {
+                    @for line in &found.lines { (log_line(line)) }
+                }
+            }
+        },
     ])
 }
 
-fn filter(service: &Name, tasks: &[TaskView], query: &Fields) -> Markup {
+fn filter(subject: &LogSubject, tasks: &[TaskView], query: &Fields) -> Markup {
     let label = |task: &TaskView| match task.slot {
         Slot::Replica(_) => task.name(),
-        Slot::Node(_) => task.node_name.clone(),
+        Slot::Node(_) => format!("{} on {}", task.service_name, task.node_name),
     };
-    let slots: BTreeMap<_, _> = tasks.iter().map(|it| (it.slot, it)).collect();
+    let slots: BTreeMap<_, _> = tasks
+        .iter()
+        .map(|it| ((&it.service_name, it.slot), it))
+        .collect();
+    let search = View::Logs(subject.clone()).path();
 
     html! {
-        form.actions.filter action={ "logs/" (service) } {
+        form.actions.filter action={ "." (search) } {
             input.grow type="search" name="text" value=(query.text("text")) placeholder="Filter" aria-label="Text";
             select name="task" aria-label="Task" {
                 option value="" { "All tasks" }

@@ -1,4 +1,4 @@
-//! The first page: what needs attention, the nodes, and the services.
+//! The first page: what needs attention, the applications, and the nodes.
 
 use super::widgets::{self, ROWS_MAX, Tone, badge};
 use super::{Page, Sections, node, problems, services, tasks};
@@ -28,9 +28,9 @@ pub(super) async fn sections(page: &mut Page<'_>) -> Sections {
     Ok(vec![
         head(&status, &cards),
         problems::section(page, &cards).await?,
+        services::by_stack(page, &services.value, services.now).await,
         node_boxes(&nodes.value, &tasks),
         super::forecast::section(page).await,
-        services::by_stack(page, &services.value, services.now).await,
     ])
 }
 

@@ -124,9 +124,9 @@ pub(super) fn render(session: &Session, card: &Entry<'_>, answers: &mut Answers)
 
     html! {
         article class={ "problem " (tone(card.severity()).class()) } {
-            h3 { (title(cause)) }
-            @if let (Some(reason), []) = (&cause.reason, &findings[..]) {
-                p.muted { (prose(reason)) }
+            h2 { (title(cause)) }
+            @if let (Some(explanation), []) = (cause.explanation(), &findings[..]) {
+                p.muted { (prose(&explanation)) }
             }
             @for it in &findings { (finding(it, answers)) }
             @if !card.effects.is_empty() {

@@ -6,6 +6,7 @@ use super::{
     versions,
 };
 use crate::actions::Action;
+use crate::logs::LogSubject;
 use crate::session::Session;
 use client::LoadOf;
 use client::views::ServiceView;
@@ -34,7 +35,7 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         .iter()
         .filter(|it| it.subject.service() == Some(name));
     let cards = entries(own);
-    let [log_filter, log] = logs::live(name, &tasks.value);
+    let [log_filter, log] = logs::live(&LogSubject::Service(name.clone()), &tasks.value);
 
     Ok(vec![
         head(session, view, found.now),

@@ -18,8 +18,8 @@ const HEADS: [&str; 6] = [
     "Service",
     "Tasks",
     "~CPU>",
-    "Memory>",
-    "~Address or schedule",
+    "~Memory>",
+    "Address or schedule",
     "~Image",
 ];
 
@@ -45,9 +45,9 @@ pub(super) async fn by_stack(page: &mut Page<'_>, all: &[ServiceView], now: Stam
     };
     html! {
         section #services {
-            h2 { "Services" }
+            h2 { "Applications" }
             @if all.is_empty() {
-                (widgets::empty("None yet. Paste a Compose file under Deploy, or run `skep stack deploy`."))
+                (widgets::empty("None yet. Paste a Compose file under Deploy, or run `skep up`."))
             }
             @else { (widgets::table(&HEADS, &rows)) }
             (widgets::more(all.len(), ROWS_MAX))
@@ -106,8 +106,8 @@ fn row(session: &Session, view: &ServiceView, usage: &[NodeUsage], now: Stamp) -
             td.name { a href={ "services/" (name) } { (short_name) } }
             td { (replicas(view)) }
             td.wide.end.number { @if !measured.is_empty() { (format!("{cpu_percent:.0} %")) } }
-            td.end.number { @if memory_bytes > 0 { (size(memory_bytes)) } }
-            td.wide.list {
+            td.wide.end.number { @if memory_bytes > 0 { (size(memory_bytes)) } }
+            td.list {
                 (addresses(session, &view.service))
                 (schedules::summary(&view.service, now))
             }

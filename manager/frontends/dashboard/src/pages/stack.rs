@@ -1,9 +1,11 @@
 //! The page of a stack.
 
-use super::forms::Button;
+use super::forms::{Button, hidden, token};
 use super::widgets::counted;
-use super::{Page, Sections, data, problems, services, tasks, versions};
+use super::{Page, Sections, data, logs, problems, services, tasks, versions};
 use crate::actions::Action;
+use crate::deploy::UPDATES_IMAGES;
+use crate::logs::LogSubject;
 use crate::session::Session;
 use client::views::ServiceView;
 use common::Name;
@@ -35,12 +37,15 @@ pub(super) async fn sections(page: &mut Page<'_>, name: &Name) -> Sections {
         .iter()
         .filter(|it| it.subject.service().is_some_and(is_member));
     let cards = entries(own);
+    let [log_filter, log] = logs::live(&LogSubject::Stack(name.clone()), &tasks.value);
 
     Ok(vec![
         head(session, name, &services.value),
         problems::section(page, &cards).await?,
         services::of_stack(page, &services.value, now).await,
         tasks::section(&tasks.value, now),
+        log_filter,
+        log,
         data::of_services(session, &volumes),
         versions::of_stack(session, name, &history.value, now),
     ])
@@ -62,10 +67,21 @@ fn head(session: &Session, name: &Name, services: &[ServiceView]) -> Markup {
             }
             div.actions {
                 @if session.is_admin() { a.button href={ "deploy/" (name) } { "Edit" } }
+                @if session.is_admin() && !can_start { (update_button(session, name)) }
                 @if can_start { (start.render(session)) }
                 @if !client::stack::is_stopped(services) { (stop.render(session)) }
                 (remove.render(session))
             }
+        }
+    }
+}
+
+fn update_button(session: &Session, name: &Name) -> Markup {
+    html! {
+        form #update-images method="post" action="deploy#review" {
+            (token(session))
+            (hidden("stack", name.as_str()))
+            button name=(UPDATES_IMAGES) value="yes" { "Update images" }
         }
     }
 }

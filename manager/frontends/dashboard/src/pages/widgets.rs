@@ -1,7 +1,7 @@
 //! Small parts that several pages have.
 
 use common::formats::units::display_age;
-use common::time::calendar::rfc3339;
+use common::time::calendar::{find_rfc3339, rfc3339};
 use common::{Stamp, WallTime};
 use maud::{Markup, html};
 use std::fmt::Display;
@@ -52,27 +52,37 @@ pub(super) fn links(folder: &str, names: &[impl Display]) -> Markup {
 pub(super) fn prose(text: &str) -> Markup {
     html! {
         @for (position, part) in text.split('`').enumerate() {
-            @if position % 2 == 0 { (part) } @else { code { (part) } }
+            @if position % 2 == 0 { (with_local_times(part)) } @else { code { (part) } }
         }
     }
 }
 
-pub(super) fn capitalized(text: &str) -> String {
-    let mut letters = text.chars();
-    let first = letters.next().map(|it| it.to_ascii_uppercase());
-    first.into_iter().chain(letters).collect()
+fn with_local_times(text: &str) -> Markup {
+    let mut parts = Vec::new();
+    let mut rest = text;
+
+    while let Some((before, found, after)) = find_rfc3339(rest) {
+        parts.push(html! { (before) (time(found, "date")) });
+        rest = after;
+    }
+    html! { @for part in parts { (part) } (rest) }
 }
 
 /// Renders a table whose columns are given by their heads. A head that begins with `~` is hidden on
-/// a phone, as are the cells with the class `wide`. One that ends with `>` is on the right.
+/// a phone, as are the cells with the class `wide`. One that ends with `>` is on the right, and
+/// an empty one has the buttons.
 pub(super) fn table(heads: &[&str], rows: &Markup) -> Markup {
     html! {
         div.table {
             table {
                 thead { tr {
                     @for head in heads {
-                        th.wide[head.starts_with('~')].end[head.ends_with('>')] {
-                            (head.trim_matches(['~', '>']))
+                        @if head.is_empty() {
+                            th { span.unseen { "Actions" } }
+                        } @else {
+                            th.wide[head.starts_with('~')].end[head.ends_with('>')] {
+                                (head.trim_matches(['~', '>']))
+                            }
                         }
                     }
                 } }
