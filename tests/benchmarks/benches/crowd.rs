@@ -41,8 +41,9 @@ fn measure(site: &Site<'_>, proxy: &Proxy<'_>, websockets: u32, results: &mut Re
         format!("python3 crowd.py run {seconds} {visitors} {websockets} {target} {PUBLIC_NETWORK}");
 
     site.client.write_file("/root/counts.json", b"");
-    site.client
-        .start_script("crowd", &format!("{run} >counts.json"));
+    // The result appears only once the clients have closed all their connections.
+    let script = format!("sh -c '{run} >counts.new; mv counts.new counts.json'");
+    site.client.start_script("crowd", &script);
     site.lab
         .wait_for("the load has ended", Duration::from_mins(10), || {
             std::thread::sleep(Duration::from_secs(2));
