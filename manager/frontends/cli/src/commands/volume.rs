@@ -286,7 +286,7 @@ async fn update(client: &Client, mut given: Update) -> Result<(), CliError> {
     if update.is_some_and(|it| it.failover == Some(FailoverMode::Auto)) {
         out::note("`skep status` shows whether automatic failover is ready.");
     }
-    out::line(volume.unwrap_or("This is now the default for all volumes."))
+    out::line(volume.unwrap_or("This applies to all volumes without their own settings."))
 }
 
 fn print_removed(names: &[String]) -> Result<(), CliError> {
